@@ -137,6 +137,7 @@ dustraft_sources = files(
   'health/single_member.c',
   'health/clocks.c',
   'health/condition.c',
+  'health/erasure.c',
   'health/fast_election.c',
   'health/key_reload.c',
   'health/moved_files.c',

@@ -45,6 +45,7 @@ dustvfs_sources = files(
   'store/conflicts.c',
   'store/fold.c',
   'store/frame.c',
+  'store/erase.c',
   'store/file_stamp.c', 'store/head_facts.c', 'store/head_page.c', 'store/last_change.c',
   'store/locals.c',
   'store/lock_info.c',

@@ -184,6 +184,7 @@ struct node {
     struct single_member *single_member;
     struct seen_logs *seen_logs;
     struct condition *condition;
+    struct erasure *erasure;
     struct fast_election *fast_election;
     struct key_reload *key_reload;
     struct moved_files *moved_files;

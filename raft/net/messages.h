@@ -51,6 +51,7 @@ enum rpc_kind {
     RPC_READ_LEASE,        /* struct read_lease_report */
     RPC_READ_LEASE_ANSWER, /* struct read_lease_answer */
     RPC_RETIRE,            /* struct retire_notice */
+    RPC_BARRIER,           /* to the leader: add an entry, beyond the index note.num[0] (health/erasure.c) */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,

@@ -21,7 +21,7 @@ struct release release_own(void)
                                     FEATURE_HTTP_URL | FEATURE_COMMIT_TIMES | FEATURE_OVERLAPPING_READS |
                                     FEATURE_NAMED_LOCKS | FEATURE_HEALTH | FEATURE_DATABASES | FEATURE_MEMBER_WAIT |
                                     FEATURE_RENAMES | FEATURE_SHAPE | FEATURE_AWAITED_LEASE | FEATURE_READ_LEASE |
-                                    FEATURE_PAUSE | FEATURE_ANY_NAMES};
+                                    FEATURE_PAUSE | FEATURE_ANY_NAMES | FEATURE_BARRIERS};
     const char *next = DUST_VERSION_TEXT;
 
     for (unsigned i = 0; i < 3; i++) {

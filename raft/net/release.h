@@ -23,6 +23,7 @@ enum feature {
     FEATURE_READ_LEASE = 1 << 13,       /* its commits wait for the holders (lease/read_lease_member.c) */
     FEATURE_PAUSE = 1 << 14,            /* LOCK_PAUSED (vfs/format/lock_table.h) */
     FEATURE_ANY_NAMES = 1 << 15,        /* see database_name_has_suffix */
+    FEATURE_BARRIERS = 1 << 16,         /* RPC_BARRIER (health/erasure.c) */
 };
 
 /* Version 0.1.0 reports nothing, so both fields are 0 for it. */

@@ -16,6 +16,7 @@
 #include "raft/databases/member_wait.h"
 #include "raft/databases/seen_logs.h"
 #include "raft/health/clocks.h"
+#include "raft/health/erasure.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/key_reload.h"
 #include "raft/health/moved_files.h"
@@ -218,6 +219,7 @@ static void tick_instance(struct node *n)
     reports_tick(n);
     named_locks_publish(n);
     clocks_tick(&n->event_loop->clocks, n->db);
+    erasure_tick(n);
     retention_adapt(n);
     retention_reclaim(n);
     FOR_EACH_REPLICA (r, n) {

@@ -12,6 +12,7 @@
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/seen_logs.h"
 #include "raft/health/condition.h"
+#include "raft/health/erasure.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/feeds.h"
 #include "raft/health/key_reload.h"
@@ -131,6 +132,7 @@ static const struct node_events events = {
     X(lock_renewal, lock_renewal_new)                                                                                  \
     X(single_member, single_member_new)                                                                                \
     X(condition, condition_new)                                                                                        \
+    X(erasure, erasure_new)                                                                                            \
     X(fast_election, fast_election_new)                                                                                \
     X(feeds, feeds_new)                                                                                                \
     X(key_reload, key_reload_new)                                                                                      \

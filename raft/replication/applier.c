@@ -90,6 +90,9 @@ static int take_effect(struct replica *r, raft_index index, struct err *e)
     if (rv == DUST_OK) {
         metrics_add(&r->db->metrics, METRIC_APPLIED, 1);
     }
+    if (rv == DUST_OK && a->is_rewrite) {
+        store_order_erasure(r->db->store);
+    }
     drop_assembly(r);
     return rv;
 }
@@ -107,6 +110,7 @@ static int begin_assembly(struct replica *r, const struct entry *entry, raft_ind
     a->id = entry->id;
     a->parent = entry->parent;
     a->next_part = 0;
+    a->is_rewrite = entry->is_rewrite;
     last_change_expect(r->db->store, entry->time_us);
 
     /* A transaction that was staged here has its pages in the store, so its chunks need no decoding. */
@@ -223,6 +227,7 @@ void applier_adopt(struct replica *r, const struct head_info *head)
 {
     drop_assembly(r);
     store_rewind_applied(r->db->store, head->index); /* a partly applied transaction is applied again */
+    store_order_erasure(r->db->store);               /* a VACUUM may be among the entries that are skipped */
     r->applier->skip_until = head->index;
     r->applier->missed_from = 0;
     r->applier->is_lost = false;

@@ -15,6 +15,7 @@ struct applier {
     /* The transaction whose chunks are being reassembled. */
     bool assembling;
     bool own;                   /* it is this member's oldest speculative version, so its pages are here already */
+    bool is_rewrite;            /* as in struct entry */
     raft_index assembling_from; /* the index of its first chunk */
     struct vid id, parent;
     uint32_t next_part;

@@ -4,7 +4,8 @@
  *   unknown ──a report──▶ listed ──silent for SILENT_MS──▶ listed as stopped; no log is kept for it
  *                            └──it reports that it closes──▶ not listed; its log is kept for SILENT_MS
  *
- * Invariant: an archiver never delays a commit or a compaction, and the log kept for it is within the limits below.
+ * Invariant: an archiver never delays a commit or an ordinary compaction, and the log kept for it is within the limits
+ * below. It does delay an erasure (health/erasure.c).
  *
  * Failure cases
  *   - The target is down or hangs: the smaller limits apply. Past them the log is compacted as if there were no
@@ -25,6 +26,7 @@
 #include "vfs/util/clock.h"
 
 #define SILENT_MS 5000u
+#define RETURN_MS 60000u      /* how long an erasure waits for an archiver that has fallen silent without closing */
 #define ENTRY_HEAP_BYTES 256u /* what an entry takes on the heap, beyond its data */
 
 /* For an archiver that is moving, the largest transaction does not count: its chunks wait in scratch files. */
@@ -256,4 +258,35 @@ bool archivers_need(struct node *n, uint64_t first, uint64_t last)
         }
     }
     return false;
+}
+
+/* Returns the last entry up to `index` that is not one of Raft's own, which archivers do not count; 0 if there is none. */
+static raft_index last_command(const struct node *n, raft_index index)
+{
+    const struct raft_entry *entry;
+
+    index = index < n->raft.last_applied ? index : n->raft.last_applied;
+    while ((entry = inside_entry(&n->raft, index)) != NULL && entry->type != RAFT_COMMAND) {
+        index--;
+    }
+    return entry != NULL ? index : 0;
+}
+
+bool archivers_have_read(struct node *n, uint64_t index)
+{
+    struct archivers *a = n->archivers;
+    raft_index last = last_command(n, index);
+    bool have_read = true;
+
+    pthread_mutex_lock(&a->mutex);
+    for (unsigned i = 0; i < a->n; i++) {
+        const struct archiver_report *r = &a->list[i].report;
+        bool is_gone = clock_ms() - a->list[i].at_ms > (r->state == ARCHIVER_CLOSED ? SILENT_MS : RETURN_MS);
+
+        if (!is_gone && r->state != ARCHIVER_REFUSED && r->needs_after < last) {
+            have_read = false;
+        }
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return have_read;
 }

@@ -2,11 +2,12 @@
  * memory.
  *
  * A Raft snapshot makes its own checkpoint of the first database (fsm.c), and has this file start those of the others.
- * It starts one in the thread pool in three more cases:
+ * It starts one in the thread pool in four more cases:
  *   - Shortly after writes stop, so that app.db is soon up to date for plain readers. A member that has failed or was
  *     removed still gets this last checkpoint.
  *   - Early enough that app.db lags behind by no more than `checkpoint_age`, if writes do not stop.
  *   - When there are many dirty pages. The size of the log says little about that: ten bytes of log can change a page.
+ *   - When the last reader has left who kept the page store from being erased (vfs/store/erase.c).
  *
  *   idle ──a checkpoint is due──▶ running in the thread pool ──done or failed──▶ idle
  *
@@ -146,6 +147,11 @@ static bool marker_is_outdated(const struct replica *r)
            (!r->checkpointer->failed || node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS);
 }
 
+static bool erasure_is_due(const struct replica *r)
+{
+    return node_now(r->node) - r->checkpointer->ended_ms >= IDLE_MS && store_erasure_is_due(r->db->store);
+}
+
 /* Decides whether somebody waits for a checkpoint of an added database: it has no file yet, or the log cannot be
  * compacted without it. A database without tables, which nobody here has asked for, is written together with its first
  * table, or when the writes stop. */
@@ -212,7 +218,7 @@ bool checkpointer_start_now(struct replica *r)
 void checkpointer_tick(struct replica *r)
 {
     if (may_start(r) && (writes_have_stopped(r) || many_pages_are_dirty(r) || app_db_is_old(r) ||
-                            marker_is_outdated(r) || is_awaited(r))) {
+                            marker_is_outdated(r) || is_awaited(r) || erasure_is_due(r))) {
         start(r);
     }
 }

@@ -22,6 +22,7 @@
 #include "raft/replication/replicate.h"
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
+#include "raft/storage/storage.h"
 #include "vfs/util/sync_names.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
@@ -106,6 +107,15 @@ static void tell_all_members(struct node *n)
     }
 }
 
+/* A store of files is vacuumed by dust itself, and only to save space. */
+static bool orders_erasure(const struct envelope *v, const struct catalog_row *row)
+{
+    struct entry chunk;
+
+    return v->kind == ENVELOPE_CHUNK && entry_peek(v->body, v->len, &chunk) && chunk.is_rewrite &&
+           (row == NULL || !is_file_store(row->listing.name));
+}
+
 static void apply(struct node *n, raft_index index, const struct raft_buffer *buf)
 {
     struct catalog_row *row = NULL;
@@ -120,6 +130,9 @@ static void apply(struct node *n, raft_index index, const struct raft_buffer *bu
     if (envelope_read(buf->base, buf->len, &v, &e) != DUST_OK || catalog_apply(n, index, &v, &row, &e) != DUST_OK) {
         stick_or_stop(n, index, &e);
         return;
+    }
+    if (orders_erasure(&v, row)) {
+        storage_order_erasure(n->storage);
     }
     r = is_for_applier(&v) && v.database == 0 ? n->replicas : row != NULL ? row->replica : NULL;
     if (r != NULL && !applier_lags(r)) {

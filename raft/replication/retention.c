@@ -8,6 +8,8 @@
  * could stay for ever. So the leader adds a barrier once the cluster is quiet, and every member gets another chance.
  * It does the same if the cluster's first snapshot has failed, because nobody can join without one.
  *
+ * An erasure (health/erasure.c) asks for one snapshot that keeps no entry up to some index, and for barriers to bring it about.
+ *
  * Loop thread. */
 #include "raft/replication/retention.h"
 
@@ -33,6 +35,7 @@
 #define SILENT_TIMEOUTS 10 /* election timeouts, until nothing is kept for a member */
 #define THRESHOLD_ENTRIES (1u << 16)
 #define QUIET_MS 3000u
+#define BARRIERS_MAX 256u /* at once */
 
 struct retention {
     uint64_t log_bytes;      /* of the entries applied since the last snapshot */
@@ -43,6 +46,8 @@ struct retention {
     raft_index kept_first, kept_last; /* the entries that the last snapshot keeps for archivers; 0: none */
     uint64_t kept_disk_bytes;         /* the size of the log on disk when that was decided */
     bool is_archiving;                /* they still need some of those entries */
+    raft_index drop_until;            /* see retention_drop_until; 0 again when that snapshot starts */
+    raft_index trailing_max;          /* … which then keeps no more than so many entries; 0: there is no such limit */
     bool has_spill_files;
     bool trimming;
     uint64_t trim_ms; /* when to trim the heap; 0: there is no need */
@@ -157,6 +162,7 @@ void retention_adapt(struct node *n)
     unsigned count_factor = factor == 1 || is_awaited(n, is_reachable) ? factor : ABSENT_FACTOR;
     struct retention *r = n->retention;
     raft_index least, most, read;
+    bool is_due;
 
     r->is_archiving = r->kept_first != 0 && archivers_need(n, r->kept_first, r->kept_last);
     if (n->opt.mode != NODE_JOIN && inside_snapshot_index(&n->raft) == 0) {
@@ -165,8 +171,9 @@ void retention_adapt(struct node *n)
         raft_set_snapshot_trailing(&n->raft, 1);
         return;
     }
-    raft_set_snapshot_threshold(
-        &n->raft, log_is_long(n, factor) || named_locks_need_snapshot(n) ? 1 : count_factor * THRESHOLD_ENTRIES);
+    is_due = log_is_long(n, factor) || named_locks_need_snapshot(n) ||
+             (r->drop_until != 0 && n->raft.last_applied >= r->drop_until);
+    raft_set_snapshot_threshold(&n->raft, is_due ? 1 : count_factor * THRESHOLD_ENTRIES);
     if (throttle_keeps_snapshot(n)) {
         raft_set_snapshot_threshold(&n->raft, UINT_MAX);
     }
@@ -176,11 +183,31 @@ void retention_adapt(struct node *n)
     most = read > most ? read : most;
     read = still_read(n, false) + 1;
     read = read < least ? least : read < most ? read : most;
-    raft_set_snapshot_trailing(&n->raft, (unsigned)(read > kept_for_archivers(n) ? read : kept_for_archivers(n)));
+    read = read > kept_for_archivers(n) ? read : kept_for_archivers(n);
+    raft_set_snapshot_trailing(&n->raft, (unsigned)(r->trailing_max != 0 && r->trailing_max < read ? r->trailing_max : read));
+}
+
+void retention_drop_until(struct node *n, uint64_t index)
+{
+    n->retention->drop_until = index;
+}
+
+bool retention_member_reads(const struct node *n, uint64_t index, bool catching_up_only)
+{
+    raft_index back = still_read(n, catching_up_only);
+
+    return throttle_keeps_snapshot(n) || (back != 0 && n->raft.last_applied - back < index);
 }
 
 void retention_snapshot_started(struct node *n)
 {
+    struct retention *r = n->retention;
+
+    r->trailing_max = 0;
+    if (r->drop_until != 0 && n->raft.last_applied > r->drop_until) {
+        r->trailing_max = n->raft.last_applied - r->drop_until;
+        r->drop_until = 0;
+    }
     n->retention->snapshot_bytes = n->retention->log_bytes;
     n->retention->kept_last = n->raft.last_applied;
     n->retention->kept_disk_bytes = storage_disk_bytes(n->storage);
@@ -194,6 +221,7 @@ void retention_snapshot_taken(struct node *n)
 
     r->log_bytes -= r->snapshot_bytes < r->log_bytes ? r->snapshot_bytes : r->log_bytes;
     r->snapshot_bytes = 0;
+    r->trailing_max = 0;
     raft_set_snapshot_threshold(&n->raft, THRESHOLD_ENTRIES); /* or the next entry, too, would call for one until the next tick */
     if (n->opt.mode == NODE_BOOTSTRAP) {
         raft_set_snapshot_trailing(&n->raft, TRAILING_MAX);
@@ -206,6 +234,35 @@ static void on_barrier(struct raft_barrier *req, int status)
 {
     (void)status;
     free(req);
+}
+
+static bool may_add_barrier(const struct node *n)
+{
+    return node_is_leader(n) && proposer_ready(n) && !n->disputed;
+}
+
+static bool add_barrier(struct node *n)
+{
+    struct raft_barrier *req = calloc(1, sizeof *req);
+
+    if (req != NULL && raft_barrier(&n->raft, req, on_barrier) != 0) {
+        free(req);
+        return false;
+    }
+    return req != NULL;
+}
+
+void retention_add_barriers(struct node *n, uint64_t beyond)
+{
+    unsigned count = 0;
+
+    /* An entry that is on its way serves as well. */
+    if (!may_add_barrier(n) || n->raft.last_applied != inside_last_index(&n->raft)) {
+        return;
+    }
+    while (count < BARRIERS_MAX && add_barrier(n) && inside_last_index(&n->raft) <= beyond) {
+        count++;
+    }
 }
 
 /* Would a snapshot compact the log now, at little cost? */
@@ -222,10 +279,9 @@ static bool is_quiet(const struct node *n)
 static void add_barrier_for_snapshot(struct node *n)
 {
     struct retention *r = n->retention;
-    struct raft_barrier *req;
     bool is_wanted;
 
-    if (!node_is_leader(n) || !proposer_ready(n) || n->disputed) {
+    if (!may_add_barrier(n)) {
         return;
     }
     if (r->has_spill_files) {
@@ -236,10 +292,7 @@ static void add_barrier_for_snapshot(struct node *n)
         r->busy_ms = node_now(n);
         return;
     }
-    req = node_now(n) - r->busy_ms >= QUIET_MS ? calloc(1, sizeof *req) : NULL;
-    if (req != NULL && raft_barrier(&n->raft, req, on_barrier) != 0) {
-        free(req);
-    } else if (req != NULL) {
+    if (node_now(n) - r->busy_ms >= QUIET_MS && add_barrier(n)) {
         r->barrier_at = inside_last_index(&n->raft);
         r->busy_ms = node_now(n);
     }

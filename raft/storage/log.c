@@ -27,6 +27,7 @@
  *     log_load takes for its beginning if no entry before it is needed.
  *   - A file is used again from its beginning; what is still there of its former content has lower numbers.
  *   - A file is mapped only when it is full, and is never written to again.
+ *   - A retired file (log_retire) is never idle. It is freed by the same rule as any other, and then removed.
  *
  * Failure cases, and what holds then:
  *   - A crash, or a loss of power, in a batch: it is not whole, or is: nobody was told of it. Later ones are none.
@@ -49,6 +50,22 @@
 #define QUICK_US 1000u /* a flush that the loop waits for */
 
 /* ---- files ---- */
+
+/* With the mutex. */
+static bool is_retired(const struct log_files *s, const struct log_file *f)
+{
+    return f != NULL && f->number <= s->retired_until;
+}
+
+/* With the mutex: f holds nothing that is needed. */
+static void put_aside(struct log_files *s, struct log_file *f, bool may_be_used)
+{
+    struct log_file **list = may_be_used && !is_retired(s, f) ? &s->idle : &s->doomed;
+
+    s->n_idle += list == &s->idle;
+    f->next = *list;
+    *list = f;
+}
 
 /* With the mutex. f is empty, and open. */
 static void use_file(struct log *l, struct log_file *f)
@@ -156,7 +173,7 @@ int log_tend(struct log *l, struct err *e)
 {
     struct log_file *doomed, *fresh = NULL;
     unsigned number = 0;
-    bool is_streaming;
+    bool is_streaming, erases;
     int rv = log_in_place(l, e); /* files are removed by name, and another member's have the same names */
 
     if (rv != DUST_OK) {
@@ -165,6 +182,7 @@ int log_tend(struct log *l, struct err *e)
     pthread_mutex_lock(&l->mutex);
     is_streaming = l->files.is_streaming;
     doomed = l->files.doomed;
+    erases = doomed != NULL && l->files.retired_until != 0;
     l->files.doomed = NULL;
     if (wants_file(&l->files)) {
         number = ++l->files.last_number;
@@ -173,7 +191,10 @@ int log_tend(struct log *l, struct err *e)
     while (doomed != NULL) {
         log_file_remove(pop(&doomed), l->dir);
     }
-    if (number != 0) {
+    if (erases) {
+        rv = folder_flush(l->dir, e); /* or a loss of power could bring them back */
+    }
+    if (rv == DUST_OK && number != 0) {
         rv = log_file_make(&fresh, l->dir, number, is_streaming, e);
     }
     if (fresh != NULL && log_in_place(l, e) != DUST_OK) {
@@ -182,9 +203,7 @@ int log_tend(struct log *l, struct err *e)
     }
     if (fresh != NULL) {
         pthread_mutex_lock(&l->mutex);
-        fresh->next = l->files.idle;
-        l->files.idle = fresh;
-        l->files.n_idle++;
+        put_aside(&l->files, fresh, true);
         pthread_mutex_unlock(&l->mutex);
     }
     return rv;
@@ -197,13 +216,59 @@ static void free_files(struct log *l)
 
     while (s->live != s->current && s->live->last < l->floor) {
         struct log_file *f = pop(&s->live);
-        struct log_file **list = s->n_idle < LOG_FREE_MAX && !f->is_mapped ? &s->idle : &s->doomed;
 
         assert(f->fd < 0); /* only the current file is open for writing */
-        s->n_idle += list == &s->idle;
-        f->next = *list;
-        *list = f;
+        put_aside(s, f, s->n_idle < LOG_FREE_MAX && !f->is_mapped);
     }
+}
+
+void log_retire(struct log *l)
+{
+    struct log_files *s = &l->files;
+
+    pthread_mutex_lock(&l->mutex);
+    s->retired_until = s->last_number;
+    s->n_idle = 0;
+    while (s->idle != NULL) {
+        put_aside(s, pop(&s->idle), false);
+    }
+    pthread_mutex_unlock(&l->mutex);
+}
+
+/* With the mutex. */
+static enum log_retirement retirement_of(const struct log_files *s, uint64_t *last)
+{
+    if (s->retired_until == 0) {
+        return LOG_NONE_RETIRED;
+    }
+    if (is_retired(s, s->current) && s->idle == NULL) {
+        return LOG_AWAITS_TENDING;
+    }
+    for (const struct log_file *f = s->live; is_retired(s, f); f = f->next) {
+        *last = f->last > *last ? f->last : *last;
+    }
+    if (is_retired(s, s->live)) {
+        return LOG_AWAITS_RELEASE;
+    }
+    return s->doomed != NULL ? LOG_AWAITS_TENDING : LOG_RETIRED_GONE;
+}
+
+enum log_retirement log_retirement(struct log *l, uint64_t *last)
+{
+    enum log_retirement result;
+
+    *last = 0;
+    pthread_mutex_lock(&l->mutex);
+    result = retirement_of(&l->files, last);
+    pthread_mutex_unlock(&l->mutex);
+    return result;
+}
+
+void log_end_retirement(struct log *l)
+{
+    pthread_mutex_lock(&l->mutex);
+    l->files.retired_until = 0;
+    pthread_mutex_unlock(&l->mutex);
 }
 
 void log_release(struct log *l, uint64_t index)
@@ -255,6 +320,18 @@ static bool suits(const struct log_file *f, const struct at *at)
         bytes += batch_room(at->op->entries[i].buf.len);
     }
     return f != NULL && f->bytes - f->used >= batch_blocks(bytes < BATCH_MAX ? bytes : BATCH_MAX);
+}
+
+/* A retired file is left as soon as another is ready, so no commit waits for that. Only a log that begins anew leaves it at
+ * once: all its old files are free then, without a snapshot. */
+static bool leaves_retired_file(struct log *l, const struct at *at)
+{
+    bool begins_anew = at->entry == 0 && at->op->anew, leaves;
+
+    pthread_mutex_lock(&l->mutex);
+    leaves = is_retired(&l->files, l->files.current) && (l->files.idle != NULL || begins_anew);
+    pthread_mutex_unlock(&l->mutex);
+    return leaves;
 }
 
 /* Entries of the operation, as many as there is room for. False: some are left. */
@@ -316,7 +393,7 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
 
     assert(l->failure.code == DUST_OK); /* no batch follows one that may not be durable */
     assert(l->life != 0);
-    if (!suits(f, at)) {
+    if (!suits(f, at) || leaves_retired_file(l, at)) {
         rv = next_file(l, e);
         if (rv != DUST_OK) {
             return rv;

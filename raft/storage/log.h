@@ -96,6 +96,21 @@ void log_failure(struct log *l, struct err *e);
 /* Entries up to here are not needed any more. */
 void log_release(struct log *l, uint64_t index);
 
+/* Have all files that exist now removed, each as soon as its entries are not needed any more. Later batches go into new ones. */
+void log_retire(struct log *l);
+
+/* What log_retire waits for. */
+enum log_retirement {
+    LOG_NONE_RETIRED,
+    LOG_AWAITS_TENDING, /* log_tend has to make a file, or to remove one */
+    LOG_AWAITS_RELEASE, /* a later entry has to be written, and log_release called for *last */
+    LOG_RETIRED_GONE    /* … once a log_tend that is under way has returned */
+};
+enum log_retirement log_retirement(struct log *l, uint64_t *last);
+
+/* After LOG_RETIRED_GONE. */
+void log_end_retirement(struct log *l);
+
 /* Find a large entry that is on disk. Its file then keeps its content for ever. False: it is in the file that is being
  * written, or in none. */
 bool log_locate(struct log *l, uint64_t index, uint64_t term, struct log_place *out);

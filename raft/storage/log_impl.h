@@ -45,6 +45,7 @@ struct log_files {
     unsigned n_idle;
     struct log_file *doomed; /* to be removed */
     unsigned last_number;
+    unsigned retired_until; /* the files up to this number are to be removed (log_retire); 0: none is */
     bool is_streaming; /* the last batch was a large one */
 };
 

@@ -7,22 +7,29 @@
  * begins the log anew. If a crash comes in between, the log's entries do not lead to the snapshot, and are void
  * (log_load.c); or they do, since they are the same: then they stay, as Raft has it (figure 13, step 6).
  *
+ * An erasure (health/erasure.c) has to outlast a crash. Until the next snapshot, the entry that has ordered it is applied again.
+ * So each snapshot is preceded by the empty file `erase` while one is unfinished, and a start that finds that file orders another.
+ *
  *   opened ──load──▶ loaded ──start──▶ running ──close──▶ closing ──the thread has ended, no job is left──▶ closed
  *      └──close──────────┴──────────────────────────────────────────────────────────────────────────────────▲ */
 #include "raft/storage/storage.h"
 
 #include <assert.h>
+#include <errno.h>
 #include <sodium.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "raft/storage/servers.h"
 #include "raft/storage/snapshot.h"
 #include "raft/util/bell.h"
 #include "raft/util/codes.h"
+#include "raft/util/smallfile.h"
 #include "raft/util/work.h"
 
+#define ERASE_NAME "erase"
 #define TEND_AGAIN_MS 1000u /* after one that failed */
 
 /* A request of libraft's that is done in the thread pool. */
@@ -37,6 +44,7 @@ struct job {
             raft_io_snapshot_put_cb cb;
             const struct raft_snapshot *snapshot;
             unsigned trailing;
+            bool is_erasing;
         } put;
         struct {
             struct raft_io_snapshot_get *req;
@@ -70,6 +78,8 @@ struct storage {
     struct job put;  /* one at a time */
     bool installing; /* … and what is appended waits for it */
     struct log_op *held, **held_tail;
+
+    bool is_erasure_ordered; /* and not begun */
 
     bool tending;
     struct work tend;
@@ -193,6 +203,59 @@ static int async_work(struct raft_io *io, struct raft_io_async_work *req, raft_i
     return job_begin(io, &(struct job){.async = {.req = req, .cb = cb}}, async_run, async_done);
 }
 
+/* ---- erasing ---- */
+
+/* In doubt there is one. */
+static bool has_erase_file(const struct storage *s)
+{
+    char path[PATH_SIZE];
+
+    return smallfile_path(path, s->dir, ERASE_NAME, NULL) == DUST_OK && (access(path, F_OK) == 0 || errno != ENOENT);
+}
+
+void storage_order_erasure(struct storage *s)
+{
+    s->is_erasure_ordered = true;
+}
+
+bool storage_erasure_is_ordered(const struct storage *s)
+{
+    return s->is_erasure_ordered;
+}
+
+void storage_begin_erasure(struct storage *s)
+{
+    s->is_erasure_ordered = false;
+    log_retire(s->log);
+    tend(s);
+}
+
+enum log_retirement storage_erasure(struct storage *s, uint64_t *last)
+{
+    enum log_retirement state = log_retirement(s->log, last);
+
+    return state == LOG_RETIRED_GONE && s->tending ? LOG_AWAITS_TENDING : state;
+}
+
+/* If the file stays or comes back, the next start merely erases once more. */
+void storage_end_erasure(struct storage *s)
+{
+    char path[PATH_SIZE];
+
+    log_end_retirement(s->log);
+    if (!s->is_erasure_ordered && log_in_place(s->log, NULL) == DUST_OK &&
+        smallfile_path(path, s->dir, ERASE_NAME, NULL) == DUST_OK) {
+        unlink(path);
+    }
+}
+
+static bool is_erasing(struct storage *s)
+{
+    uint64_t last;
+
+    return s->is_erasure_ordered || log_retirement(s->log, &last) != LOG_NONE_RETIRED;
+}
+
 /* ---- snapshots ---- */
 
 static void put_run(struct work *work)
@@ -201,6 +264,9 @@ static void put_run(struct work *work)
 
     /* The file is replaced by name, so in another member's directory it would overwrite that member's snapshot. */
     j->result = log_in_place(j->storage->log, &j->err);
+    if (j->result == DUST_OK && j->put.is_erasing) {
+        j->result = smallfile_save(j->storage->dir, ERASE_NAME, "", 0, &j->err);
+    }
     if (j->result == DUST_OK) {
         j->result = snapshot_save(j->storage->dir, j->storage->term.key, j->put.snapshot, &j->err);
     }
@@ -251,8 +317,11 @@ void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_p
     const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb)
 {
     assert(!s->installing);
+    if (trailing == 0 && log_disk_bytes(s->log) != 0) {
+        storage_begin_erasure(s); /* one of the entries that this member has missed may have ordered it */
+    }
     s->put = (struct job){.storage = s, .work.data = &s->put,
-        .put = {.req = req, .cb = cb, .snapshot = snapshot, .trailing = trailing}};
+        .put = {.req = req, .cb = cb, .snapshot = snapshot, .trailing = trailing, .is_erasing = is_erasing(s)}};
     if (trailing == 0) {
         s->installing = true;
         s->anew = true;
@@ -385,6 +454,7 @@ int storage_load(struct storage *s, raft_term *term, raft_id *vote, struct raft_
     *entries = content.entries;
     *n = content.n;
     s->next = content.start + content.n;
+    s->is_erasure_ordered = has_erase_file(s);
     return DUST_OK;
 }
 

@@ -61,6 +61,14 @@ struct raft_snapshot *storage_read_snapshot(const struct storage *s);
 void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_put *req,
     const struct raft_snapshot *snapshot, raft_io_snapshot_put_cb cb);
 
+/* The steps of an erasure (health/erasure.c). An order outlasts a restart; to begin is log_retire. It may be ended at
+ * LOG_RETIRED_GONE, while no snapshot is being stored. A snapshot that is installed begins one by itself. */
+void storage_order_erasure(struct storage *s);
+bool storage_erasure_is_ordered(const struct storage *s);
+void storage_begin_erasure(struct storage *s);
+enum log_retirement storage_erasure(struct storage *s, uint64_t *last);
+void storage_end_erasure(struct storage *s);
+
 /* The index that the next entry to be put there will have. */
 uint64_t storage_next(const struct storage *s);
 

@@ -78,6 +78,9 @@ static void refresh_unless_quiet(struct view *v, const struct follow_state *f)
     if (is_refreshed && v->form.is_wal && !f->has_advanced) {
         wal_tidy(v);
     }
+    if (is_refreshed && v->form.is_wal) {
+        wal_erase_if_due(v);
+    }
 }
 
 /* The view's own thread: it shows the commits of others, and does what is due on a timer, until the view is closed. */

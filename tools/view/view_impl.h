@@ -179,6 +179,8 @@ struct view {
     struct pager pager;
     bool is_exclusive; /* the program has written without the index, so that this counts instead: */
     uint32_t exclusive_frames;
+    uint32_t erased_schema; /* the schema's number when wal_erase_if_due last emptied the WAL */
+    uint64_t erasure_checked_ms;
     uint8_t frame[WAL_FRAME_HEADER_BYTES + PAGE_SIZE_MAX];
 
     /* Rollback mode. */
@@ -321,6 +323,9 @@ void wal_checkpoint_if_due(struct view *v);
 
 /* While nothing is being committed: makes a checkpoint, and shortens a long WAL. */
 void wal_tidy(struct view *v);
+
+/* Empties the WAL after a VACUUM, as soon as the program's readers allow. */
+void wal_erase_if_due(struct view *v);
 
 /* ---- wal_mode.c ---- */
 

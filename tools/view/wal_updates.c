@@ -5,9 +5,12 @@
 #include <unistd.h>
 
 #include "tools/view/view_impl.h"
+#include "vfs/format/mark.h"
 #include "vfs/util/byte_lock.h"
+#include "vfs/util/clock.h"
 
 #define CHECKPOINT_FRAMES 256U
+#define ERASURE_CHECK_MS 1000U
 #define WAL_KEPT_BYTES ((off_t)8 << 20)
 
 void wal_reset(struct view *v)
@@ -57,6 +60,19 @@ static void unlock(struct view *v)
     byte_lock(v->fds[VIEW_DATABASE], F_UNLCK, LOCK_BYTE_SHARED, LOCK_BYTES_SHARED);
 }
 
+/* After a checkpoint. Returns whether the WAL is empty now. */
+static bool empty_wal(struct view *v)
+{
+    bool is_empty;
+
+    if (!lock_to_write(v)) {
+        return false;
+    }
+    is_empty = wal_index_restart(&v->index) && ftruncate(v->fds[VIEW_WAL], 0) == 0;
+    unlock(v);
+    return is_empty;
+}
+
 /* Makes a checkpoint while no transaction is open, and empties a WAL that has grown large. */
 void wal_tidy(struct view *v)
 {
@@ -70,16 +86,32 @@ void wal_tidy(struct view *v)
     }
 
     /* A short WAL keeps its space, which the next commits use again. */
-    if (fstat(v->fds[VIEW_WAL], &wal) != 0 || wal.st_size <= WAL_KEPT_BYTES) {
+    if (fstat(v->fds[VIEW_WAL], &wal) == 0 && wal.st_size > WAL_KEPT_BYTES) {
+        (void)empty_wal(v);
+    }
+}
+
+/* A VACUUM on any member has to take the old pages out of the copy and the WAL. It changes the schema's number. So do other
+ * changes of the schema, which are too rare to be worth telling apart. */
+void wal_erase_if_due(struct view *v)
+{
+    uint8_t header[HEADER_SIZE];
+    struct err e;
+    int rv;
+
+    if (v->state != VIEW_IDLE || clock_ms() - v->erasure_checked_ms < ERASURE_CHECK_MS) {
         return;
     }
-    if (!lock_to_write(v)) {
+    v->erasure_checked_ms = clock_ms();
+    pthread_mutex_lock(&v->copy.mutex); /* this uses the file, as the copy does */
+    rv = member_api->read(v->shown, header, sizeof header, 0, &e);
+    pthread_mutex_unlock(&v->copy.mutex);
+    if (rv != DUST_OK || header_schema_number(header) == v->erased_schema) {
         return;
     }
-    if (wal_index_restart(&v->index)) {
-        (void)!ftruncate(v->fds[VIEW_WAL], 0);
+    if (!view_is_locked_exclusively(v) && wal_checkpoint(v) && empty_wal(v)) {
+        v->erased_schema = header_schema_number(header);
     }
-    unlock(v);
 }
 
 /* ---- the commits of others ---- */

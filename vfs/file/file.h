@@ -131,6 +131,7 @@ struct dfile {
     struct stuck_sign stuck_sign;
     const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */
     size_t locks_len;
+    bool is_rewrite; /* the commit under way replaces the whole database (seal.c) */
 
     struct txn txn;
     struct layered layered;

@@ -23,6 +23,7 @@
 #include "vfs/file/other_members.h"
 #include "vfs/file/shell_hint.h"
 #include "vfs/file/statements.h"
+#include "vfs/format/lockpage.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/store/commit_time.h"
@@ -93,6 +94,20 @@ static void record_unseen_statement(struct dfile *f)
     }
 }
 
+/* Has the transaction replaced the whole database? Then it has written every page, left none free, and changed the number
+ * of a schema that existed. A program in the view gives no other sign of a VACUUM. A load looks the same. */
+static bool is_rewrite(const struct dfile *f, const uint8_t before[HEADER_SIZE])
+{
+    uint32_t n_needed = f->txn.n_pages - (f->txn.n_pages >= lock_page(f->db->page_size));
+    uint8_t after[HEADER_SIZE];
+
+    if (f->txn.n < n_needed || header_schema_number(before) == 0) {
+        return false;
+    }
+    store_frame_read(f->store, txn_find(&f->txn, 1), 0, after, sizeof after);
+    return header_schema_number(after) != header_schema_number(before) && header_free_pages(after) == 0;
+}
+
 /* 2. */
 static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages, struct txn_page *pages, uint32_t n,
     struct sealed **out, struct err *e)
@@ -109,6 +124,7 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         .locks = f->locks,
         .locks_len = f->locks_len,
         .token = f->db->id != 0 ? f->token : 0,
+        .is_rewrite = f->is_rewrite,
         .dir = f->db->dir,
     };
     struct seal seal;
@@ -347,6 +363,7 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
     rv = layout_finish(f, before, &n_pages, &e);
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, n_pages);
+        f->is_rewrite = is_rewrite(f, before);
         file_discard_journal(f);
         record_unseen_statement(f);
         statements_note_restore(f->lib, f->conn, &f->sql);

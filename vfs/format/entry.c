@@ -25,7 +25,8 @@
  * of the text, so the id covers it. Version 0.1.0 shows the text only up to the NUL, and so can still read such a log.
  * Before the time there may be a new table of named locks: a NUL, the table (lock_table.h), a NUL, the letter L, and 8
  * bytes with the table's length. A transaction of an added database has the token of a named lock there instead: a NUL,
- * the letter F, and 8 bytes.
+ * the letter F, and 8 bytes. Before all of these, a NUL and the letter V say that the transaction rewrites the database
+ * (raft/health/erasure.c). Versions before 0.9.0 take those two bytes for text.
  *
  * A record:
  *     varint  page number
@@ -219,6 +220,16 @@ static void split_off_locks(struct entry *x)
     }
 }
 
+static void split_off_rewrite(struct entry *x)
+{
+    const uint8_t *end = (const uint8_t *)x->sql + x->sql_len;
+
+    x->is_rewrite = x->sql_len >= REWRITE_SIZE && end[-REWRITE_SIZE] == '\0' && end[1 - REWRITE_SIZE] == REWRITE_TAG;
+    if (x->is_rewrite) {
+        x->sql_len -= REWRITE_SIZE;
+    }
+}
+
 bool entry_peek(const void *buf, size_t len, struct entry *out)
 {
     const uint8_t *p = buf;
@@ -240,6 +251,7 @@ bool entry_peek(const void *buf, size_t len, struct entry *out)
     split_off_time(out);
     split_off_token(out);
     split_off_locks(out);
+    split_off_rewrite(out);
     return true;
 }
 
@@ -306,6 +318,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
     split_off_time(&x);
     split_off_token(&x);
     split_off_locks(&x);
+    split_off_rewrite(&x);
     *out = x;
     return DUST_OK;
 }

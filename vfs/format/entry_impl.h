@@ -16,6 +16,8 @@
 #define TIME_SIZE 10 /* a NUL, the tag and the time */
 #define TOKEN_TAG 'F'
 #define TOKEN_SIZE 10 /* a NUL, the tag and the token */
+#define REWRITE_TAG 'V'
+#define REWRITE_SIZE 2 /* a NUL and the tag */
 #define LOCKS_TAG 'L'
 #define LOCKS_OVERHEAD 11 /* a NUL before the table; after it a NUL, the tag and its length */
 

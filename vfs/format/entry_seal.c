@@ -60,7 +60,7 @@ static size_t room_for(const struct seal *s, size_t used)
 int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, struct err *e)
 {
     size_t text_len = meta->sql_len + (meta->locks_len != 0 ? meta->locks_len + LOCKS_OVERHEAD : 0) +
-                      (meta->token != 0 ? TOKEN_SIZE : 0);
+                      (meta->token != 0 ? TOKEN_SIZE : 0) + (meta->is_rewrite ? REWRITE_SIZE : 0);
 
     s->buf = NULL;
     s->parts = NULL;
@@ -90,6 +90,11 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
     if (meta->sql_len != 0) {
         memcpy(s->buf + s->used, meta->sql, meta->sql_len);
         s->used += meta->sql_len;
+    }
+    if (meta->is_rewrite) {
+        s->buf[s->used] = '\0';
+        s->buf[s->used + 1] = REWRITE_TAG;
+        s->used += REWRITE_SIZE;
     }
     if (meta->locks_len != 0) {
         s->buf[s->used] = '\0';

@@ -35,6 +35,8 @@ enum {
     OFF_READ_VERSION = 19,
     OFF_COUNTER = 24,
     OFF_N_PAGES = 28,
+    OFF_FREE_PAGES = 36,
+    OFF_SCHEMA = 40,
     OFF_MARK = 72,
     OFF_FORMAT = 75,
     OFF_ID = 76,
@@ -128,6 +130,16 @@ uint32_t header_page_size(const uint8_t *header)
 uint32_t header_n_pages(const uint8_t *header)
 {
     return get_be32(header + OFF_N_PAGES);
+}
+
+uint32_t header_schema_number(const uint8_t *header)
+{
+    return get_be32(header + OFF_SCHEMA);
+}
+
+uint32_t header_free_pages(const uint8_t *header)
+{
+    return get_be32(header + OFF_FREE_PAGES);
 }
 
 uint32_t header_change_counter(const uint8_t *header)

@@ -56,6 +56,11 @@ uint32_t header_n_pages(const uint8_t *header);
 
 uint32_t header_change_counter(const uint8_t *header);
 
+/* SQLite's schema cookie. It is 0 until the first table is created, and a VACUUM raises it too. */
+uint32_t header_schema_number(const uint8_t *header);
+
+uint32_t header_free_pages(const uint8_t *header);
+
 /* The change counter at the time the page count was written. */
 uint32_t header_valid_for(const uint8_t *header);
 

@@ -259,6 +259,9 @@ void store_fold_end(struct store *s, struct fold *f, int outcome)
         pthread_mutex_lock(&s->mutex);
     }
     pthread_mutex_unlock(&s->mutex);
+    if (done) {
+        store_erase_if_due(s);
+    }
     free(f->pages);
     memset(f, 0, sizeof *f);
 }

@@ -302,6 +302,13 @@ void store_fold_end(struct store *s, struct fold *f, int outcome);
 uint64_t store_backlog_bytes(const struct store *s);
 bool store_is_folding(const struct store *s);
 
+/* Have the frames of all versions before the newest agreed one overwritten. That is done at the end of the first fold
+ * after which app.db has that version, and nobody reads an older one. */
+void store_order_erasure(struct store *s);
+
+/* Would a fold carry that out now, even one that has nothing to write? */
+bool store_erasure_is_due(struct store *s);
+
 struct store_stats {
     uint64_t frames_used, frames_all, bytes, versions, readers, base_seq, agreed_seq, head_seq;
 };

@@ -167,6 +167,7 @@ struct store {
     _Atomic uint64_t durable; /* see store_set_durable */
     struct vid noted;         /* under mutex */
     _Atomic bool durable_awaited;
+    _Atomic uint64_t erase_before; /* see store_order_erasure; 0: nothing is to be erased. Changed under mutex */
     struct held *held; /* under mutex: the result of held_scan, which is too large for a stack */
 };
 
@@ -302,6 +303,9 @@ void store_trim(struct store *s, const struct held *h);
  * Only frames at the end of the file, in chunks without a single node in use, go; the free list is rebuilt without
  * them. True: that was a part, and there is more. */
 bool store_release_idle(struct store *s, size_t spare_bytes);
+
+/* erase.c; without the mutex, at the end of a fold that has succeeded: carry out store_order_erasure if that is due. */
+void store_erase_if_due(struct store *s);
 
 /* Note what the frame holds, so that a change of it is found out. */
 void node_seal(struct store *s, uint32_t n);

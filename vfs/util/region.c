@@ -8,6 +8,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vfs/util/racy.h"
+
 #define FOLIO_MAX ((size_t)8 << 20)
 #define REGION_RESERVE_MIN ((size_t)64 << 20)
 
@@ -104,21 +106,31 @@ int region_grow(struct region *r, size_t size, struct err *e)
     return rv;
 }
 
+static void zero(struct region *r, size_t from, size_t to)
+{
+    static const uint8_t zeros[4096];
+
+    for (size_t at = from; at < to; at += sizeof zeros) {
+        copy_racy(r->base + at, zeros, to - at < sizeof zeros ? to - at : sizeof zeros);
+    }
+}
+
 void region_shrink(struct region *r, size_t size)
 {
     size_t from = round_up_to_folio(size);
+    bool is_released = region_release(r, from, round_up_to_folio(r->size) - from);
 
-    region_release(r, from, round_up_to_folio(r->size) - from);
+    /* What stays in the file is out of its owner's reach from now on, and could not be erased later. */
+    zero(r, size, is_released && from < r->size ? from : r->size);
     r->size = size;
 }
 
-void region_release(struct region *r, size_t from, size_t n)
+bool region_release(struct region *r, size_t from, size_t n)
 {
     size_t start = round_up_to_page(from), end = round_up_to_page(from + n);
 
-    if (start < end) {
-        (void)fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)start, (off_t)(end - start));
-    }
+    return start >= end ||
+           fallocate(r->fd, FALLOC_FL_PUNCH_HOLE | FALLOC_FL_KEEP_SIZE, (off_t)start, (off_t)(end - start)) == 0;
 }
 
 int region_back(struct region *r, size_t from, size_t n, struct err *e)

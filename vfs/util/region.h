@@ -25,16 +25,17 @@ struct region {
  * DUST_IO. */
 int region_open(struct region *r, int fd, int protection, size_t wish, struct err *e);
 
-/* Make at least `size` bytes usable; new bytes read as zero, or as before region_shrink(). Never shrinks. DUST_FULL when
+/* Make at least `size` bytes usable; new bytes read as zero. Never shrinks. DUST_FULL when
  * disk or reserved range are used up; then nothing has changed. */
 int region_grow(struct region *r, size_t size, struct err *e);
 
-/* Make only `size` bytes usable, and give most blocks after them back. The file keeps its size, because others may read there. */
+/* Make only `size` bytes usable, and give most blocks after them back. The rest become zeros. The file keeps its size,
+ * because others may read there. */
 void region_shrink(struct region *r, size_t size);
 
 /* Give the blocks of [from, from+n) back to the system; nothing after them may be in use. They may read as zero, and must
- * pass region_back() before they are written again. Failure is harmless and not reported. */
-void region_release(struct region *r, size_t from, size_t n);
+ * pass region_back() before they are written again. False: they are as they were. */
+bool region_release(struct region *r, size_t from, size_t n);
 
 /* Allocate the blocks of [from, from+n) again. DUST_FULL, DUST_IO. */
 int region_back(struct region *r, size_t from, size_t n, struct err *e);
