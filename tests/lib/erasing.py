@@ -34,6 +34,5 @@ def unnamed_files_with_value(process):
 def wait_erased(search):
     try:
         wait_until("the value is erased", lambda: not search(), every=0.2)
-    except Late:
-        assert search() == []
-        raise
+    except Late as late:
+        raise Late(f"the value is still in {search()}") from late

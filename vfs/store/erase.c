@@ -12,8 +12,15 @@
 
 #define ZEROS_BYTES 512U /* every page size is a multiple */
 
+static const uint8_t zeros[ZEROS_BYTES];
+
+_Static_assert(LOCK_STATEMENT_SIZE <= ZEROS_BYTES, "one copy clears the statement");
+
 void store_order_erasure(struct store *s)
 {
+    /* The last writer's statement may name a deleted value, and a shorter one leaves the end of it. Only a message uses it. */
+    copy_racy(s->readers->statement.text, zeros, LOCK_STATEMENT_SIZE);
+
     pthread_mutex_lock(&s->mutex);
     s->erase_before = atomic_load(&s->head->agreed);
     pthread_mutex_unlock(&s->mutex);
@@ -41,8 +48,6 @@ bool store_erasure_is_due(struct store *s)
 /* Under the mutex. */
 static void zero_free_frames(struct store *s, uint32_t chunk)
 {
-    static const uint8_t zeros[ZEROS_BYTES];
-
     for (uint32_t n = chunk * CHUNK_NODES + 1; n <= (chunk + 1) * CHUNK_NODES; n++) {
         if (atomic_load_explicit(&node_at(s, n)->pgno, memory_order_relaxed) != 0) {
             continue;
