@@ -6,7 +6,7 @@ import sys
 from cluster import ROOT
 
 sys.path.append(os.path.join(ROOT, "tests", "archive"))
-from backups import Daemon, archive_once, attempt, dust, history, refused  # noqa: E402, F401
+from backups import Daemon, archive_once, archiver, attempt, dust, history, refused, wait_archived  # noqa: E402, F401
 
 CONTENT = """
 def rows_of(name, without_rowid):
@@ -45,6 +45,13 @@ class Archived:
 
     def archive(self):
         archive_once(self.member, self.url)
+
+    def vacuum(self):
+        """The member erases its log soon afterwards, and waits only for an archiver that is running."""
+        running = archiver(self.box, self.member, self.url)
+        wait_archived(self.member, self.url)
+        self.member.sql("VACUUM")
+        running.stop()
 
     def commit(self, sql):
         """Runs the statements as one transaction, and returns its index."""

@@ -45,7 +45,7 @@ def test_diff_finds_rows_by_their_declared_key(box):
     a.commit(REBUILD)
     assert a.diff().splitlines()[1:] == ["alter table users"]
     assert json.loads(a.diff("--json"))["changes"] == []
-    a.member.script("VACUUM")
+    a.vacuum()
     assert a.diff().splitlines()[1:] == ["No rows have changed."]
 
     a.commit(f"{REUSE}; REPLACE INTO users VALUES('u2', 'B'); INSERT INTO users VALUES(NULL, 'Ed')")

@@ -31,8 +31,7 @@ def test_only_the_transactions_that_changed_the_table_are_listed(box):
     since = now()
     mixed = a.commit("DELETE FROM orders WHERE id < 3; UPDATE orders SET item = 'z'; "
                      "INSERT INTO orders_content VALUES(1)")
-    a.member.sql("VACUUM")
-    a.archive()
+    a.vacuum()
     assert counts(a.url, "ORDERS", "--since", "1h ago") == [(filled, 3, 0, 0), (mixed, 0, 1, 2)]
     assert counts(a.url, "orders", "--since", since) == [(mixed, 0, 1, 2)]
     assert counts(a.url, "orders", "--grep", "values(1, ") == [(filled, 3, 0, 0)]
@@ -72,10 +71,14 @@ def test_the_counts_are_those_of_diff(box, page_size):
     rng, indexes, start = random.Random(page_size), set(), a.member.index()
     for _ in range(16):
         key = rng.randrange(6)
-        a.member.script(rng.choice([
+        sql = rng.choice([
             f"REPLACE INTO t SELECT value + {key}, randomblob({rng.choice([5, 9000])}) FROM json_each('[1, 2, 3]')",
             f"REPLACE INTO t VALUES({key}, randomblob(2000000))", f"UPDATE t SET x = random() WHERE id > '{key}'",
-            f"DELETE FROM t WHERE id < '{key}'", "INSERT INTO u VALUES(randomblob(20000))", "VACUUM"]))
+            f"DELETE FROM t WHERE id < '{key}'", "INSERT INTO u VALUES(randomblob(20000))", "VACUUM"])
+        if sql == "VACUUM":
+            a.vacuum()
+        else:
+            a.member.script(sql)
         indexes.add(a.member.index())
         a.archive()
     expected = [found for index in sorted(indexes - {start}) if (found := counts_of_diff(a.url, index, "t"))]

@@ -324,5 +324,5 @@ def test_wrong_arguments(box):
     assert "is empty" in refused("undo", a.path, "--archive", a.url, " ", status=2)
     assert "not a member" in refused("undo", box.path("none.db"), "--archive", a.url, "--index", index, status=5)
     assert "the archive ends at index" in a.not_undone(index + 5)
-    a.member.sql("VACUUM")
+    a.vacuum()
     assert "nothing to undo" in a.undo(a.member.index(), "--apply")

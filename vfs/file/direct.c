@@ -202,7 +202,10 @@ void direct_describe(struct dfile *f, const char *text)
 int direct_commit(struct dfile *f, struct err *e)
 {
     uint64_t since_us = clock_us();
-    int rv = outcome(f, file_commit(f), since_us, e);
+    int rv;
+
+    f->is_rewrite = true; /* there is no SQLite here to announce a VACUUM */
+    rv = outcome(f, file_commit(f), since_us, e);
 
     /* file_commit can succeed without committing, if page 1 does not show a new version. */
     if (rv == DUST_OK && !write_is_committed(f->write_state)) {

@@ -421,9 +421,11 @@ static int f_control(sqlite3_file *file, int op, void *arg)
         f->busy = (int (*)(void *))((void **)arg)[0];
         f->busy_arg = ((void **)arg)[1];
         return SQLITE_OK;
+    case SQLITE_FCNTL_OVERWRITE: /* only a VACUUM sends it */
+        f->is_rewrite = true;
+        return SQLITE_OK;
     case SQLITE_FCNTL_SIZE_HINT:
     case SQLITE_FCNTL_CHUNK_SIZE:
-    case SQLITE_FCNTL_OVERWRITE:
         return SQLITE_OK;
     default:
         return SQLITE_NOTFOUND;

@@ -131,7 +131,7 @@ struct dfile {
     struct stuck_sign stuck_sign;
     const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */
     size_t locks_len;
-    bool is_rewrite; /* the commit under way replaces the whole database (seal.c) */
+    bool is_rewrite; /* the transaction may be a VACUUM; at the commit, seal.c checks that by its pages */
 
     struct txn txn;
     struct layered layered;

@@ -94,14 +94,15 @@ static void record_unseen_statement(struct dfile *f)
     }
 }
 
-/* Has the transaction replaced the whole database? Then it has written every page, left none free, and changed the number
- * of a schema that existed. A program in the view gives no other sign of a VACUUM. A load looks the same. */
-static bool is_rewrite(const struct dfile *f, const uint8_t before[HEADER_SIZE])
+/* A VACUUM has written every page, left none free, and changed the number of a schema that existed. A program in the view
+ * gives no other sign of one. */
+static bool looks_like_vacuum(const struct dfile *f, const uint8_t before[HEADER_SIZE])
 {
-    uint32_t n_needed = f->txn.n_pages - (f->txn.n_pages >= lock_page(f->db->page_size));
+    /* SQLite never writes the page with its locks, which can be larger than one of dust's. */
+    uint32_t size = f->db->page_size, n_skipped = f->txn.n_pages >= lock_page(size) ? ENTRY_PAGE_SIZE_MAX / size : 0;
     uint8_t after[HEADER_SIZE];
 
-    if (f->txn.n < n_needed || header_schema_number(before) == 0) {
+    if (f->txn.n + n_skipped < f->txn.n_pages || header_schema_number(before) == 0) {
         return false;
     }
     store_frame_read(f->store, txn_find(&f->txn, 1), 0, after, sizeof after);
@@ -363,11 +364,12 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
     rv = layout_finish(f, before, &n_pages, &e);
     if (rv == DUST_OK) {
         txn_truncate(&f->txn, n_pages);
-        f->is_rewrite = is_rewrite(f, before);
+        f->is_rewrite = f->is_rewrite && looks_like_vacuum(f, before);
         file_discard_journal(f);
         record_unseen_statement(f);
         statements_note_restore(f->lib, f->conn, &f->sql);
         rv = store_attached(f->store) ? commit_there(f, &id, &after, &e) : commit_here(f, &id, &after, &e);
+        f->is_rewrite = false;
     }
     if (rv != DUST_OK) {
         return failed(f, rv, &id, after, &e);
