@@ -66,7 +66,7 @@ def test_it_goes_on_after_a_crash(box):
 
 def test_an_old_reader_keeps_its_rows_until_it_ends(box):
     m = box.member("m").create()
-    m.sql("CREATE TABLE t AS SELECT zeroblob(30000000)")  # so that the page store shrinks, and the log's files are used again
+    m.sql("CREATE TABLE t AS SELECT zeroblob(30000000)")  # so that the page store shrinks later
     m.sql("DROP TABLE t")
     store(m)
     m.again(conn="reader")
