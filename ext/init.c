@@ -12,6 +12,7 @@
 #include <sqlite3ext.h>
 #include <stdbool.h>
 
+#include "ext/conn/admin.h"
 #include "ext/conn/adopt.h"
 #include "ext/conn/answers.h"
 #include "ext/conn/conn.h"
@@ -81,6 +82,7 @@ static int set_up_connection(struct conn *c, char **error)
         }
         c->set_up = true;
     }
+    admin_set_up(c);
     rc = report_failed_open(c, error);
     if (rc != SQLITE_OK) {
         return rc;
@@ -201,6 +203,7 @@ EXPORT int sqlite3_dust_init(sqlite3 *db, char **error, const sqlite3_api_routin
     entry_fn entry = forwarding ? on_open : first_copy();
     int rc;
 
+    admin_note_load();
     forwarding = true;
     rc = entry(db, error, api);
     forwarding = false;
@@ -220,6 +223,7 @@ EXPORT int dust_register(void)
     if (sqlite3_auto_extension_of_app == NULL || sqlite3_open_of_app == NULL || sqlite3_close_of_app == NULL) {
         return SQLITE_ERROR;
     }
+    admin_note_load();
     rc = sqlite3_auto_extension_of_app((void (*)(void))first_copy());
     if (rc == SQLITE_OK) {
         rc = sqlite3_open_of_app(":memory:", &db); /* runs on_open, which registers the VFS */

@@ -37,6 +37,7 @@ dustext_sources = files(
   'member/resume.c',
   'member/stayed_plain.c',
 
+  'conn/admin.c',
   'conn/adopt.c',
   'conn/answers.c',
   'conn/probes.c',
@@ -66,6 +67,7 @@ dustext_sources = files(
   'sql/functions.c',
   'sql/health_host.c',
   'sql/lock_host.c',
+  'sql/powers.c',
   'sql/program_host.c',
   'sql/report_host.c',
   'sql/member_functions.c',

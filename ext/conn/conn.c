@@ -18,6 +18,7 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ext/conn/admin.h"
 #include "ext/conn/answers.h"
 #include "ext/conn/attached.h"
 #include "ext/conn/auto_mode.h"
@@ -493,6 +494,9 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
     program_trace_call(c, event, p, x);
     switch (event) {
     case SQLITE_TRACE_STMT:
+        if (!c->inside && x != NULL && !is_inner(c, p, x)) {
+            admin_statement(c, p, x);
+        }
         on_statement(c, p, x);
         if (!c->inside && c->files != NULL && x != NULL && !is_inner(c, p, x)) {
             waiting_note_statement(c->files, x);

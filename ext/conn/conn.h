@@ -28,6 +28,7 @@ struct conn {
     struct dfile *files;
     bool end_told;    /* dust will hear of its end (functions.c) */
     bool set_up;      /* dust's functions and tables are registered on it */
+    bool is_admin;    /* it has dust's powers (admin.h) */
     bool hooked;      /* the trace hook has been set by us (somebody may have replaced it since) */
     void *writer;     /* the statement that is writing, between its STMT and PROFILE events */
     void *locker;     /* likewise, the query that has asked for the write lock (transactions=immediate) */

@@ -2,6 +2,7 @@
 
 #include <sqlite3ext.h>
 
+#include "ext/conn/admin.h"
 #include "ext/conn/conn.h"
 #include "ext/conn/savepoint.h"
 #include "ext/conn/unseen_commit.h"
@@ -76,6 +77,8 @@ const struct host vfs_hooks = {
     .expects_member = expects_member,
     .connected = conn_connected,
     .files_of = conn_files,
+    .is_admin = admin_is_on,
+    .end_admin = admin_end,
     .closing = conn_closing,
     .last_closing = registry_last_closing,
     .checkpoint = registry_checkpoint,

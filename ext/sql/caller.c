@@ -17,23 +17,14 @@
 #include <string.h>
 #include <strings.h>
 
+#include "ext/sql/powers.h"
 #include "ext/util/target.h"
-#include "vfs/util/text_match.h"
 
 /* It takes any number of arguments. The sign makes it a syntax error where the name was a table's. */
 #define STAND_IN " +char"
 #define EXPLAIN "EXPLAIN "
 
 enum { EXPLAIN_OPCODE = 1, EXPLAIN_P4 = 5 };
-
-/* A function is checked unless it is listed, so a new one is safe from the start. */
-static bool only_informs(const char *name)
-{
-    static const char *const names[] = {
-        "dust_version", "dust_id", "dust_role", "dust_leader", "dust_head", "dust_index", "dust_status", "dust_wait"};
-
-    return IS_AMONG(name, names);
-}
 
 static bool is_name(struct token t, const char *name)
 {
@@ -202,7 +193,7 @@ int caller_check(struct conn *c, const char *name, struct err *e)
     bool inside = c->inside;
     int rv;
 
-    if (only_informs(name)) {
+    if (powers_only_informs(name)) {
         return DUST_OK;
     }
     c->inside = true;

@@ -24,6 +24,7 @@
 #include "ext/sql/caller.h"
 #include "ext/sql/database_host.h"
 #include "ext/sql/functions.h"
+#include "ext/sql/powers.h"
 #include "ext/sql/run_api.h"
 #include "ext/sql/tables.h"
 #include "ext/sql/usage.h"
@@ -477,6 +478,25 @@ static void call_callable(struct args *a, const struct callable *called, struct 
     rows_free(&out);
 }
 
+/* Decides whether this connection, and the statement that calls the function, may do so. */
+static int check_call(struct args *a, const struct registration *r, struct err *e)
+{
+    const char *name = r->f != NULL ? r->f->name : r->callable->name;
+    const char *path = private_cache_main_path(a->c->lib, a->c->db);
+    int rv = caller_check(a->c, name, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = powers_check_function(a->c, name, e);
+
+    /* A member's file is read-only for a connection that has not reached the member. Say why it has not. */
+    if (rv != DUST_OK && a->c->is_admin && a->c->files == NULL && path != NULL && *path != '\0') {
+        (void)unmarked(a, path, e);
+    }
+    return rv;
+}
+
 static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v)
 {
     struct sqlite_lib *lib = sqlite_api_at(number);
@@ -490,7 +510,7 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
     if (r->usage != NULL) {
         usage_explain(r->usage, &e);
         fail(&a, &e);
-    } else if (caller_check(r->c, r->f != NULL ? r->f->name : r->callable->name, &e) != DUST_OK) {
+    } else if (check_call(&a, r, &e) != DUST_OK) {
         fail(&a, &e);
     } else if (r->f != NULL) {
         r->f->run(&a, h);

@@ -21,6 +21,7 @@
 #include "ext/sql/feed_host.h"
 #include "ext/sql/health_host.h"
 #include "ext/sql/lock_host.h"
+#include "ext/sql/powers.h"
 #include "ext/sql/program_host.h"
 #include "ext/sql/report_host.h"
 #include "ext/sql/tables.h"
@@ -626,6 +627,13 @@ static void skip_packs(struct cursor *c)
     }
 }
 
+static int fail(struct vtab *v, const struct err *e)
+{
+    v->c->lib->api->free(v->base.zErrMsg);
+    v->base.zErrMsg = v->c->lib->api->mprintf("%s", e->text);
+    return sqlite_code(e->code);
+}
+
 static int x_filter(sqlite3_vtab_cursor *cursor, int number, const char *name, int argc, sqlite3_value **argv)
 {
     struct cursor *c = (struct cursor *)cursor;
@@ -643,14 +651,16 @@ static int x_filter(sqlite3_vtab_cursor *cursor, int number, const char *name, i
     if (h == NULL) {
         return SQLITE_OK; /* no member: no rows */
     }
+    if (powers_check_table(v->c, v->t->fill.name, POWERS_ALL_COLUMNS, &e) != DUST_OK) {
+        return fail(v, &e);
+    }
     rv = fetch(v->c, h, v->t, &c->rows, &e);
     if (rv == DUST_NOMEM) {
         return SQLITE_NOMEM;
     }
     if (rv != DUST_OK) {
-        v->c->lib->api->free(v->base.zErrMsg);
-        v->base.zErrMsg = v->c->lib->api->mprintf("%s", e.text);
-        return sqlite_code(rv);
+        e.code = rv;
+        return fail(v, &e);
     }
     skip_packs(c);
     return SQLITE_OK;
@@ -673,9 +683,14 @@ static int x_eof(sqlite3_vtab_cursor *cursor)
 static int x_column(sqlite3_vtab_cursor *cursor, sqlite3_context *ctx, int i)
 {
     const struct cursor *c = (struct cursor *)cursor;
-    const sqlite3_api_routines *api = ((struct vtab *)cursor->pVtab)->c->lib->api;
+    struct vtab *v = (struct vtab *)cursor->pVtab;
+    const sqlite3_api_routines *api = v->c->lib->api;
     const struct cell *cell = &c->rows.cells[c->at * c->rows.columns + (unsigned)i];
+    struct err e;
 
+    if (powers_check_table(v->c, v->t->fill.name, i, &e) != DUST_OK) {
+        return fail(v, &e);
+    }
     switch (cell->type) {
     case CELL_INT:
         api->result_int64(ctx, cell->i);

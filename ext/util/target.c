@@ -37,6 +37,35 @@ bool is_vacuum_into(const char *sql)
            (token_is(next_token(&sql), "INTO") || token_is(next_token(&sql), "INTO"));
 }
 
+/* Copies the next token into `out`. If the token does not fit, `out` is empty. */
+static void copy_next(const char **sql, char out[TARGET_NAME_MAX])
+{
+    struct token t = next_token(sql);
+
+    token_copy((struct token){t.at, t.n < TARGET_NAME_MAX ? t.n : 0}, out);
+}
+
+bool pragma_of(const char *sql, struct pragma_text *out)
+{
+    struct token after;
+
+    if (!may_begin_with(sql, 'P') || !token_is(first_token(&sql), "PRAGMA")) {
+        return false;
+    }
+    out->schema[0] = out->value[0] = '\0';
+    copy_next(&sql, out->name);
+    after = next_token(&sql);
+    if (token_is(after, ".")) {
+        memcpy(out->schema, out->name, sizeof out->name);
+        copy_next(&sql, out->name);
+        after = next_token(&sql);
+    }
+    if (token_is(after, "(") || token_is(after, "=")) {
+        copy_next(&sql, out->value);
+    }
+    return true;
+}
+
 /* A name, and the one of its schema before it. The text goes on behind them, and maybe a token more. */
 static void take_names(struct token token, const char **sql, struct target *t)
 {

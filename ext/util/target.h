@@ -32,6 +32,14 @@ bool target_of(const char *sql, struct target *t);
 /* Is it a CREATE TABLE or INDEX? Then *t tells which, always with a schema. */
 bool creates(const char *sql, struct target *t);
 
+/* The parts of `PRAGMA [schema.]name`, with an optional value after "(" or "=". A part is "" if it is missing or too long. */
+struct pragma_text {
+    char schema[TARGET_NAME_MAX], name[TARGET_NAME_MAX], value[TARGET_NAME_MAX];
+};
+
+/* False: it is another statement. */
+bool pragma_of(const char *sql, struct pragma_text *out);
+
 /* Is this its first word? */
 bool begins_with(const char *sql, const char *word);
 

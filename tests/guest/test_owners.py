@@ -211,7 +211,9 @@ print(attempt("PRAGMA dust_consistency = %s"), attempt("PRAGMA dust_consistency 
         assert "last checkpoint" in site.dust(STRANGER, "backup", box.path(copy), site.path, code=1)
         assert site.dust(STRANGER, "sql", "--stale", "SELECT * FROM t", site.path).split() == ["x", "1"]
         backup = """print(len(attempt("SELECT dust_backup('%s')", "file:%s?consistency=stale")))"""
-        assert site.python(STRANGER, backup % (box.path(copy), site.path)) == ["1"]
+        site.python(STRANGER, backup % (box.path(copy), site.path))
+        assert not os.path.exists(box.path(copy))  # the connection is read-only
+        site.dust(STRANGER, "backup", "--stale", box.path(copy), site.path)
         site.dust(STRANGER, "status", site.path)
 
     site.env["DUST_CONSISTENCY"] = level

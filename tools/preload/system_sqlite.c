@@ -45,6 +45,7 @@ static struct library libraries[LIBRARIES];
 static unsigned n_libraries;                                               /* under the mutex */
 static pthread_mutex_t mutex = PTHREAD_RECURSIVE_MUTEX_INITIALIZER_NP;     /* also over registering */
 static _Thread_local int depth __attribute__((tls_model("initial-exec"))); /* of calls from within SQLite or dust */
+static _Thread_local bool is_injecting __attribute__((tls_model("initial-exec")));
 
 /* SQLite initializes in each allocation, and a lookup takes microseconds. An entry is an address times LIBRARIES, plus an index. */
 static _Atomic uintptr_t callers[CALLERS];
@@ -198,13 +199,22 @@ void *system_sqlite_load_dust(const char *function)
     return handle != NULL ? dlsym(handle, function) : NULL;
 }
 
+/* libdust asks this, to tell whether it is the program that loads it (ext/conn/admin.h). */
+bool dust_is_injecting(void);
+EXPORT bool dust_is_injecting(void)
+{
+    return is_injecting;
+}
+
 static int decide(struct library *library)
 {
     int rc = SQLITE_OK;
 
     pthread_mutex_lock(&mutex);
     if (!library->is_decided) {
+        is_injecting = true;
         rc = library_register_dust(&library->sqlite);
+        is_injecting = false;
         library->is_decided = rc == SQLITE_OK;
         dlerror();
     }

@@ -322,6 +322,9 @@ bool file_has_commit(struct dfile *f);
 /* Answer a PRAGMA. Returns SQLITE_OK (answered), SQLITE_NOTFOUND (not ours), or an error with *arg[0] set. */
 int file_pragma(struct dfile *f, char **arg);
 
+/* 0 or 1 for SQLite's usual spellings of a boolean, -1 for anything else. */
+int file_pragma_boolean(const char *text);
+
 /* dust's code as one of SQLite's; remembers and logs the error. `committing`: a plain SQLITE_BUSY would keep the
  * transaction open, so it becomes SQLITE_BUSY_SNAPSHOT. */
 int file_fail(struct dfile *f, const struct err *e, bool committing);

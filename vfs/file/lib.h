@@ -46,6 +46,9 @@ struct host {
     void (*connected)(struct sqlite_lib *lib, struct dfile *file, sqlite3 *conn);
     /* The dust files of a connection, linked by `next`. Under that connection's mutex. */
     struct dfile *(*files_of)(struct sqlite_lib *lib, sqlite3 *conn);
+    /* For PRAGMA dust_admin: does the connection have dust's powers, and it gives them up. Under its mutex. */
+    bool (*is_admin)(sqlite3 *conn);
+    void (*end_admin)(sqlite3 *conn);
     /* A file is about to be closed. */
     void (*closing)(struct sqlite_lib *lib, struct dfile *file);
     /* … and it is the last one on this machine: app.db is to be complete. May be NULL. */

@@ -167,8 +167,7 @@ static int dust_freshness(struct dfile *f, char **arg)
     return arg[0] != NULL ? SQLITE_OK : SQLITE_NOMEM;
 }
 
-/* 0 or 1 for SQLite's usual spellings of a boolean, -1 for anything else. */
-static int boolean_of(const char *text)
+int file_pragma_boolean(const char *text)
 {
     static const char *const no[] = {"0", "false", "no", "off", NULL}, *const yes[] = {"1", "true", "yes", "on", NULL};
 
@@ -177,14 +176,30 @@ static int boolean_of(const char *text)
 
 static int dust_speculative_reads(struct dfile *f, char **arg)
 {
-    if (arg[2] != NULL && boolean_of(arg[2]) < 0) {
+    if (arg[2] != NULL && file_pragma_boolean(arg[2]) < 0) {
         arg[0] = f->lib->api->mprintf("dust_speculative_reads: \"%s\" is not 0 or 1", arg[2]);
         return SQLITE_ERROR;
     }
     if (arg[2] != NULL) {
-        f->options.speculative_reads = boolean_of(arg[2]) == 1;
+        f->options.speculative_reads = file_pragma_boolean(arg[2]) == 1;
     }
     return answer(f, arg, f->options.speculative_reads ? "1" : "0");
+}
+
+/* The statement is only being compiled, so it is left to the statement hook to grant (ext/conn/admin.h). Giving up must
+ * also work for a program that has taken that hook. */
+static int dust_admin(struct dfile *f, char **arg)
+{
+    int is_on = arg[2] != NULL ? file_pragma_boolean(arg[2]) : f->lib->host->is_admin(f->conn);
+
+    if (is_on < 0) {
+        arg[0] = f->lib->api->mprintf("dust_admin: \"%s\" is not 0 or 1", arg[2]);
+        return SQLITE_ERROR;
+    }
+    if (is_on == 0) {
+        f->lib->host->end_admin(f->conn);
+    }
+    return answer(f, arg, is_on == 1 ? "1" : "0");
 }
 
 static int dust_transactions(struct dfile *f, char **arg)
@@ -207,7 +222,8 @@ static int dust_transactions(struct dfile *f, char **arg)
 static int query_only(struct dfile *f, char **arg)
 {
     if (arg[2] != NULL) {
-        f->options.query_only = boolean_of(arg[2]) == 1;
+        /* SQLite takes any number but 0 for yes. */
+        f->options.query_only = file_pragma_boolean(arg[2]) == 1 || strtol(arg[2], NULL, 0) > 0;
     }
     return SQLITE_NOTFOUND;
 }
@@ -237,6 +253,7 @@ int file_pragma(struct dfile *f, char **arg)
         {"page_size", page_size},
         {"query_only", query_only},
         {"wal_checkpoint", wal_checkpoint},
+        {"dust_admin", dust_admin},
         {"dust_consistency", dust_consistency},
         {"dust_freshness", dust_freshness},
         {"dust_speculative_reads", dust_speculative_reads},

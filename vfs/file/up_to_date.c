@@ -64,6 +64,9 @@ int file_checkpoint_in_mode(struct dfile *f, const char *mode, struct err *e)
     if (f->lock != SQLITE_LOCK_NONE || is_mode(mode, "noop")) {
         return DUST_OK; /* SQLite refuses a checkpoint within a transaction */
     }
+    if (f->options.read_only) {
+        return DUST_OK; /* such a connection writes no file */
+    }
     rv = file_bring_up_to_date(f, !is_passive, e);
     return is_passive && (rv == DUST_BUSY || rv == DUST_AGAIN) ? DUST_OK : rv;
 }

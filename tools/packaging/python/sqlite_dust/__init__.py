@@ -11,7 +11,7 @@ from typing import Any
 from ._arguments import DatabasePath, sqlite_arguments
 from ._errors import clear_open_errors
 from ._files import loadable_path, version
-from ._loading import load, load_into_process
+from ._loading import ask_for_powers, load, load_into_process
 from ._plain import PlainConnection, plain_arguments
 from ._system import is_plain
 
@@ -40,4 +40,5 @@ def connect(path: DatabasePath, bind: str | None = None, join: str | Iterable[st
         load_into_process()
     with clear_open_errors():
         connection: sqlite3.Connection = sqlite3.connect(**arguments)
+        ask_for_powers(connection)
     return connection

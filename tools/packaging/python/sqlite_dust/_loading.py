@@ -8,6 +8,7 @@ from ._files import loadable_path
 from ._system import is_plain
 
 _loaded = False
+_was_there = False
 
 
 def load(connection: sqlite3.Connection, *, plain_off_linux: bool = False) -> bool:
@@ -54,7 +55,7 @@ def _load_without_python_support(connection: sqlite3.Connection, path: str) -> N
 
 def load_into_process() -> None:
     """Makes sure that new connections have dust. Two threads may both load it, which does no harm."""
-    global _loaded
+    global _loaded, _was_there
     if _loaded:
         return
     with closing(sqlite3.connect(":memory:")) as connection:
@@ -62,4 +63,12 @@ def load_into_process() -> None:
             connection.execute("SELECT dust_version()")  # `dust run` may have loaded a copy from another file
         except sqlite3.OperationalError:
             load(connection)
+        else:
+            _was_there = True
     _loaded = True
+
+
+def ask_for_powers(connection: sqlite3.Connection) -> None:
+    """Gives a connection of this package all of dust's functions, also if it was `dust run` that loaded dust."""
+    if _was_there:
+        connection.execute("PRAGMA dust_admin = 1").fetchall()

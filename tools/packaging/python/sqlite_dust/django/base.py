@@ -9,7 +9,7 @@ from django.db.backends.sqlite3 import base
 
 from .._arguments import sqlite_arguments, sqlite_keywords
 from .._errors import clear_open_errors
-from .._loading import load_into_process
+from .._loading import ask_for_powers, load_into_process
 from .._plain import plain_arguments
 from .._system import OPTION, is_plain
 from .client import DatabaseClient
@@ -49,7 +49,9 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
 
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
         with clear_open_errors():
-            return super().get_new_connection(conn_params)
+            connection = super().get_new_connection(conn_params)
+            ask_for_powers(connection)
+        return connection
 
     def _transaction_mode(self) -> str:
         # Without transactions=auto, a deferred transaction that reads and then writes fails if any member has committed
