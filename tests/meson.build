@@ -207,7 +207,7 @@ endforeach
 
 # A view on a member in memory.
 fuzz_sources = ['fuzz/fuzz_view.c', 'fuzz/replay.c']
-foreach part : ['block_set', 'caller', 'lockers', 'reads', 'copy', 'descriptors', 'filter', 'identity', 'descriptor_passing',
+foreach part : ['block_set', 'caller', 'lockers', 'reads', 'copy', 'descriptors', 'filter', 'descriptor_passing',
   'early_lock', 'stuck',
   'pager_probe', 'rollback_mode', 'seccomp_library', 'transactions', 'versions', 'view', 'wal_index', 'wal_mode', 'wal_updates', 'written']
   fuzz_sources += '../tools/view/' + part + '.c'

@@ -98,8 +98,44 @@ def test_a_web_page_cannot_post_sql(box):
     assert server.rows("SELECT count(*) FROM t") == [[5]]
 
 
+def test_host_is_checked_without_a_login(box):
+    users = [{"username": "*", "perms": ["execute", "ready"]}, {"username": "ann", "password": "x", "perms": ["all"]}]
+    server = Server(box, flags=users_file(box, users)).up()
+    page = {"Host": "page.example", "Origin": "http://page.example"}
+    for login in "", "ann:wrong":
+        for refused in (server.post("/db/execute", ["CREATE TABLE t(x)"], headers=page, login=login),
+                        server.get("/readyz", headers=page, login=login)):
+            assert refused.status == 403 and "--http-advertise" in refused.text
+
+    # A browser can still get as far as its login.
+    assert server.request("OPTIONS", "/db/execute", headers=page).status == 200
+    assert server.get("/", headers=page).status == 302
+    assert server.get("/console/", headers=page).status == 401
+    server.execute("CREATE TABLE t(x)", headers=page, login="ann:x")
+    server.execute("INSERT INTO t VALUES(1)")
+
+
+def test_recorded_sql_needs_more_than_query(box):
+    users = [{"username": "app", "password": "x", "perms": ["query", "execute"]},
+             {"username": "ann", "password": "x", "perms": ["query", "backup"]}]
+    server = Server(box, flags=users_file(box, users), login="app:x").up()
+    server.execute("CREATE TABLE t(x)", "INSERT INTO t VALUES('secret')", "DELETE FROM t",
+                   "CREATE VIEW v AS SELECT statements FROM dust_log")
+    for sql in ("SELECT * FROM dust_log", "SELECT * FROM v", "SELECT 1 FROM dust_log WHERE statements LIKE '%secret%'",
+                "SELECT statements FROM (SELECT '' AS statements) RIGHT JOIN dust_log USING (statements)"):
+        assert server.rows(sql, login="ann:x")
+        for route, text in ("query", sql), ("request", sql), ("execute", f"CREATE TABLE copy AS {sql}"):
+            refused = server.post("/db/" + route, [text])
+            assert 'permission "backup"' in refused.results[0]["error"] and "secret" not in refused.text, text
+    assert server.rows("SELECT count(*) > 0 FROM dust_log WHERE kind = 'transaction'") == [[1]]
+    for sql in ("PRAGMA dust_admin = 1",
+                "SELECT program FROM (SELECT 1 AS program) RIGHT JOIN dust_starts USING (program)"):
+        assert "over HTTP" in server.post("/db/query", [sql], login="ann:x").results[0]["error"]
+
+
 def test_pages_behind_a_proxy_that_ends_tls(box):
-    server = Server(box, flags=users_file(box, [{"username": "*", "perms": ["all"]}])).up()
+    server = Server(box, flags=users_file(box, [{"username": "ann", "password": "x", "perms": ["all"]}]),
+                    login="ann:x").up()
 
     def status(origin, headers, path="/db/query?q=SELECT+1"):
         return server.get(path, headers={"Host": "db.example", "Origin": origin, **headers}).status

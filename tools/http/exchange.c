@@ -10,6 +10,7 @@
 #include <strings.h>
 
 #include "tools/http/core/access.h"
+#include "tools/http/core/client.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/routes.h"
 #include "vfs/util/clock.h"
@@ -25,20 +26,39 @@ struct exchange {
     bool unread_body;
 };
 
+static int socket_of(struct MHD_Connection *connection)
+{
+    return MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+}
+
+/* A connection over the limit gets no client and is not counted, and take_headers refuses its request. */
+static struct client *accept_client(struct server *s, struct MHD_Connection *connection)
+{
+    const struct sockaddr *address =
+        MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CLIENT_ADDRESS)->client_addr;
+    bool has_room = atomic_load(&s->stats.connections) < s->options.max_connections;
+    struct client *client = has_room ? client_new(s, socket_of(connection), address) : NULL;
+
+    if (client != NULL) {
+        atomic_fetch_add(&s->stats.connections, 1);
+    } else {
+        atomic_fetch_add(&s->stats.connections_refused, 1);
+        MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, EXCESS_IDLE_S);
+    }
+    return client;
+}
+
 void exchange_connection(
-    void *server, struct MHD_Connection *connection, void **mark, enum MHD_ConnectionNotificationCode event)
+    void *server, struct MHD_Connection *connection, void **client, enum MHD_ConnectionNotificationCode event)
 {
     struct server *s = server;
 
-    /* A connection over the limit is marked instead of counted, and take_headers refuses its request. */
-    if (event == MHD_CONNECTION_NOTIFY_CLOSED) {
-        atomic_fetch_sub(&s->stats.connections, *mark == NULL);
-    } else if (atomic_load(&s->stats.connections) < s->options.max_connections) {
-        atomic_fetch_add(&s->stats.connections, 1);
-    } else {
-        *mark = s;
-        atomic_fetch_add(&s->stats.connections_refused, 1);
-        MHD_set_connection_option(connection, MHD_CONNECTION_OPTION_TIMEOUT, EXCESS_IDLE_S);
+    if (event == MHD_CONNECTION_NOTIFY_STARTED) {
+        *client = accept_client(s, connection);
+    } else if (*client != NULL) {
+        client_free(*client);
+        *client = NULL;
+        atomic_fetch_sub(&s->stats.connections, 1);
     }
 }
 
@@ -65,7 +85,8 @@ void *exchange_begin(void *server, const char *target, struct MHD_Connection *co
     }
     x->request = (struct http_request){.server = s, .connection = connection, .target = copy, .started_us = clock_us()};
     x->request.served = &s->first;
-    x->request.socket = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_CONNECTION_FD)->connect_fd;
+    x->request.socket = socket_of(connection);
+    x->request.client = MHD_get_connection_info(connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context;
     spool_init(&x->request.body, s->dir);
     return x;
 }
@@ -112,9 +133,7 @@ static enum MHD_Result take_headers(struct exchange *x)
     char text[HTTP_ERROR_MAX];
 
     r->is_for_events = routes_is_for_events(r);
-
-    /* The context is the mark that exchange_connection gives a connection over the limit. */
-    if (MHD_get_connection_info(r->connection, MHD_CONNECTION_INFO_SOCKET_CONTEXT)->socket_context != NULL) {
+    if (r->client == NULL) {
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE,
             "too many connections: the limit is %llu. Close idle ones, or start the server with a larger "
             "--http-max-connections",

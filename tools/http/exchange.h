@@ -1,5 +1,5 @@
 /* exchange - takes one request from its first line to the end of its response. These are libmicrohttpd's callbacks, and
- * run on the connection's thread.
+ * run on the connection's thread, except that the listener's thread announces a connection.
  *
  *   first line ──headers──▶ admitted ──body, into a spool──▶ handled ──response──▶ done
  *                  └──────────┴──refused──▶ answered at once ──the rest of the body is discarded──▶ closed
@@ -21,7 +21,7 @@
 
 /* For all four, `server` is the struct server. */
 void exchange_connection(
-    void *server, struct MHD_Connection *connection, void **mark, enum MHD_ConnectionNotificationCode event);
+    void *server, struct MHD_Connection *connection, void **client, enum MHD_ConnectionNotificationCode event);
 void *exchange_begin(void *server, const char *target, struct MHD_Connection *connection);
 enum MHD_Result exchange_step(void *server, struct MHD_Connection *connection, const char *path, const char *method,
     const char *version, const char *data, size_t *size, void **state);

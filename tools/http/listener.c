@@ -11,6 +11,7 @@
 #include "tools/http/certificate.h"
 #include "tools/http/exchange.h"
 #include "tools/http/util/endpoint.h"
+#include "tools/http/util/socket_owner.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
@@ -73,6 +74,12 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
         getsockname(fd, (struct sockaddr *)&bound, &size) != 0 || !describe((struct sockaddr *)&bound, size, &e)) {
         snprintf(error, HTTP_ERROR_MAX, "--http: cannot listen on %s: %s. Choose another address or port",
             s->options.listen, strerror(errno));
+        fd_close(fd);
+        return -1;
+    }
+    s->socket_owners = s->users == NULL ? socket_owners_new(fd) : NULL;
+    if (s->users == NULL && s->socket_owners == NULL) {
+        snprintf(error, HTTP_ERROR_MAX, "out of memory");
         fd_close(fd);
         return -1;
     }

@@ -12,9 +12,9 @@ endforeach
 
 http_sources = files(
   'util/dates.c', 'util/duration.c', 'util/endpoint.c', 'util/fdvfs.c', 'util/json_input.c', 'util/keywords.c',
-  'util/output.c', 'util/spool.c', 'util/stats.c', 'util/watchdog.c',
+  'util/local_user.c', 'util/output.c', 'util/socket_owner.c', 'util/spool.c', 'util/stats.c', 'util/watchdog.c',
   'core/access.c', 'core/gzip.c', 'core/params.c', 'core/reply.c', 'core/request.c', 'core/http_database.c', 'core/server.c',
-  'core/textfile.c', 'core/users.c',
+  'core/client.c', 'core/textfile.c', 'core/users.c',
   'sql/body.c', 'sql/functions.c', 'sql/member.c', 'sql/patience.c', 'sql/results.c', 'sql/rows.c', 'sql/sandbox.c',
   'sql/script.c', 'sql/session.c',
   'data/combine.c', 'data/data.c', 'data/pragmas.c', 'data/queue.c', 'data/reader.c', 'data/writer.c',

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <unistd.h>
 
 #include "tools/http/certificate.h"
 #include "tools/http/cluster/cluster.h"
@@ -14,6 +15,7 @@
 #include "tools/http/listener.h"
 #include "tools/http/sql/session.h"
 #include "tools/http/util/endpoint.h"
+#include "tools/http/util/socket_owner.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 
@@ -51,6 +53,7 @@ static void stop(struct server *s)
     if (s->watchdog != NULL) {
         watchdog_stop(s->watchdog);
     }
+    socket_owners_free(s->socket_owners);
     users_free(s->users);
     free(s);
 }
@@ -95,6 +98,7 @@ static struct server *start(const struct http_options *options, char error[HTTP_
         return NULL;
     }
     s->options = *options;
+    s->user = geteuid();
     clock_gettime(CLOCK_REALTIME, &s->started);
 
     /* Begin at the present time, so that the numbers keep rising across a restart. */

@@ -31,6 +31,7 @@ enum {
     NAMED = 16,    /* a database's name may come before the path, and the handler gets that database */
     TABLES = 32,   /* it uses the database's content */
     MANAGES = 64,  /* a name must come before the path, and the handler looks for that database itself */
+    OPEN = 128,    /* without a users file, any local user gets an answer, but one that holds no data */
     DATA = NAMED | TABLES
 };
 
@@ -69,8 +70,8 @@ static const struct route routes[] = {
 
     {"/status", GET, MAY_STATUS, NAMED | PREFIX | EARLY, status_get},
     {"/nodes", GET, MAY_STATUS, NAMED | PREFIX, cluster_nodes},
-    {"/metrics", GET, MAY_STATUS, 0, metrics_get_page},
-    {"/readyz", GET, MAY_READY, NAMED | PREFIX | EARLY, cluster_readyz},
+    {"/metrics", GET, MAY_STATUS, OPEN, metrics_get_page},
+    {"/readyz", GET, MAY_READY, NAMED | PREFIX | EARLY | OPEN, cluster_readyz},
     {"/leader", GET | POST, MAY_LEADER_OPS, REDIRECTS, cluster_leader},
     {"/remove", DELETE, MAY_REMOVE, PREFIX | REDIRECTS, cluster_remove},
     {"/snapshot", POST, MAY_SNAPSHOT, 0, cluster_snapshot},
@@ -79,7 +80,7 @@ static const struct route routes[] = {
     {"/console/", GET | HEAD, MAY_UI, PREFIX, console_get},
     {"/console", GET | HEAD, 0, 0, to_console},
     {"/", GET | HEAD, 0, 0, to_console},
-    {"/ping", GET, 0, 0, ping},
+    {"/ping", GET, 0, OPEN, ping},
 };
 #define N_ROUTES (sizeof routes / sizeof routes[0])
 
@@ -163,6 +164,28 @@ static void admit_database(const struct route *route, struct http_request *r, si
     }
 }
 
+/* Checks the local user, for a server without a users file. route_run checks it again for the database that it finds. */
+static void admit_user(const struct route *route, struct http_request *r)
+{
+    if ((route->flags & OPEN) == 0) {
+        access_check_user(r, (route->flags & MANAGES) == 0 ? r->database : "");
+    } else if (access_is_stranger(r)) {
+        r->is_stranger = true;
+        r->database[0] = '\0'; /* it gets the member's answer, and does not learn whether the name exists */
+    }
+}
+
+/* Decides whether the request only leads to a login. A browser can log in under any name that reaches the server, but it
+ * sends these requests first. */
+static bool precedes_login(const struct route *route, const struct http_request *r)
+{
+    if (r->server->users == NULL) {
+        return false;
+    }
+    return strcmp(r->method, "OPTIONS") == 0 || route == NULL || route->handler == to_console ||
+           (route->permissions & ~r->permissions) != 0;
+}
+
 /* Finds a request's route, and makes the checks that come before its body: readiness, origin, parameters and
  * permissions. */
 const struct route *routes_admit(struct http_request *r)
@@ -180,7 +203,8 @@ const struct route *routes_admit(struct http_request *r)
             atomic_load(&r->server->stopping) ? "stopping" : MEMBER_STARTING);
         return route;
     }
-    if (!access_check_host(r)) {
+    access_log_in(r);
+    if (!precedes_login(route, r) && !access_check_host(r)) {
         return route;
     }
 
@@ -200,6 +224,9 @@ const struct route *routes_admit(struct http_request *r)
         reply_empty(r, MHD_HTTP_METHOD_NOT_ALLOWED);
     } else if (r->status == 0) {
         admit_database(route, r, name_size);
+    }
+    if (r->status == 0) {
+        admit_user(route, r);
     }
     return route;
 }
@@ -251,7 +278,9 @@ void route_run(const struct route *route, struct http_request *r)
     if (r->database[0] == '\0' || (route->flags & MANAGES) != 0) {
         route->handler(r);
     } else if (database_pool_take(r)) {
-        route->handler(r);
+        if ((route->flags & OPEN) != 0 || access_check_database(r, r->served->path)) {
+            route->handler(r);
+        }
         database_pool_give(r);
     }
 }

@@ -10,8 +10,8 @@
 #include <sys/uio.h>
 #include <unistd.h>
 
+#include "tools/common/identity.h"
 #include "tools/view/filter.h"
-#include "tools/view/identity.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/untrapped.h"
 

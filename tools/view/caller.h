@@ -2,7 +2,7 @@
  *
  * The thread may be killed at any moment, and its id be used again. So what is read from it counts only if it is still
  * waiting afterwards, and nothing is written to it unless it is waiting just before. A caller that has changed its
- * user is inspected as that user (identity.h). Any thread. */
+ * user is inspected as that user (tools/common/identity.h). Any thread. */
 #ifndef DUST_TOOLS_VIEW_CALLER_H
 #define DUST_TOOLS_VIEW_CALLER_H
 

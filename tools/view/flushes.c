@@ -5,11 +5,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/common/identity.h"
 #include "tools/common/local_files.h"
 #include "tools/common/sync_status.h"
 #include "tools/database_file/flush_request.h"
 #include "tools/view/descriptors.h"
-#include "tools/view/identity.h"
 #include "tools/view/links.h"
 #include "tools/view/proxy_write.h"
 #include "tools/view/rights.h"

@@ -10,7 +10,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "tools/view/identity.h"
+#include "tools/common/identity.h"
 
 #define LINKERS_FILES "/etc/ld" /* a dynamic linker reads one of these when its program starts */
 

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "tools/common/identity.h"
 #include "tools/database_file/handover.h"
-#include "tools/view/identity.h"
 #include "vfs/util/thread.h"
 
 struct question {

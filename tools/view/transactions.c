@@ -11,8 +11,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/common/identity.h"
 #include "tools/common/processes.h"
-#include "tools/view/identity.h"
 #include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
 #include "vfs/util/bytes.h"

@@ -4,6 +4,7 @@
 #include <stdlib.h>
 
 #include "tools/http/changes/event_stream.h"
+#include "tools/http/core/access.h"
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 
@@ -14,7 +15,9 @@ static bool choose_database(struct http_request *r, struct feed_query *q)
 
     if (all && r->database[0] != '\0') {
         reply_error(r, MHD_HTTP_BAD_REQUEST, "the URL has both a database's name and \"all\". Leave one of them out");
-    } else if (!all && http_database_is_directory(r->served)) {
+    } else if (all) {
+        access_check_all_databases(r);
+    } else if (http_database_is_directory(r->served)) {
         reply_error(r, MHD_HTTP_NOT_FOUND,
             "this member serves a directory, so the URL must name a database: /NAME/changes. GET /databases lists "
             "them, and /changes?all follows all of them");

@@ -241,6 +241,9 @@ static void reply_lines(struct http_request *r, unsigned status, const char *lin
 {
     char text[HTTP_ERROR_MAX + 128];
 
+    if (r->is_stranger && status != 200 && reason[0] != '\0') {
+        reason = CAUSE_WITHHELD;
+    }
     snprintf(text, sizeof text, "[+]node ok%s%s", lines, reason);
     reply_bytes(r, status, TYPE_TEXT, text, strlen(text));
 }

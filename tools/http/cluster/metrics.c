@@ -275,6 +275,18 @@ static void write_members(FILE *f, const json_object *members)
 
 /* ---- the archives and the named locks ---- */
 
+/* A URL and an error's text can hold secrets, paths and the names of databases. So the archives get numbers instead. */
+static void withhold_archive_texts(json_object *archives)
+{
+    for (size_t i = 0; i < json_object_array_length(archives); i++) {
+        json_object *archive = json_object_array_get_idx(archives, i);
+
+        json_object_object_del(archive, "target");
+        json_object_object_del(archive, "last_error");
+        put_int(archive, "target", (int64_t)i + 1);
+    }
+}
+
 /* Writes the metrics of each archive, with its target as a label. */
 static void write_archives(FILE *f, const json_object *archives)
 {
@@ -572,6 +584,9 @@ void metrics_get_page(struct http_request *r)
 
     if (!view_read(r, VIEW_METRICS | VIEW_HISTOGRAMS | VIEW_DATABASE_SUMS | VIEW_FOR_FINDINGS, &v)) {
         return;
+    }
+    if (r->is_stranger) {
+        withhold_archive_texts(v.archives);
     }
     f = open_memstream(&text, &size);
     if (f != NULL) {

@@ -1,15 +1,21 @@
 #include "tools/http/core/access.h"
 
 #include <microhttpd.h>
+#include <netdb.h>
 #include <string.h>
 #include <strings.h>
 
+#include "tools/http/core/client.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/core/users.h"
 #include "tools/http/util/endpoint.h"
+#include "vfs/util/text_match.h"
 
 #define HTTP_PORT 80
 #define HTTPS_PORT 443
+#define MAPPED_IPV4 "::ffff:"
+#define MAY_WRITE "may write the database's file"
+#define OR_LOG_IN "or start the server with --auth and log in"
 
 /* Decides whether the list of --http-allow-origin has "*" or this origin. A slash at the end of an entry is ignored. */
 static bool is_listed(const char *list, const char *origin)
@@ -93,23 +99,48 @@ static bool has_host(const char *address, const struct endpoint *asked)
     return endpoint_parse(address, &own) && strcasecmp(own.host, asked->host) == 0;
 }
 
-/* Decides whether a Host header names this server. The port does not matter, because a tunnel changes it. */
-static bool is_own_host(const struct server *s, const char *host)
+/* Decides whether this is the address that the client has connected to. A server on 0.0.0.0 has several. */
+static bool is_connected_to(const struct http_request *r, const struct endpoint *asked)
 {
+    struct sockaddr_storage own;
+    socklen_t size = sizeof own;
+    char host[NI_MAXHOST];
+    size_t mapping;
+
+    if (getsockname(r->socket, (struct sockaddr *)&own, &size) != 0 ||
+        getnameinfo((struct sockaddr *)&own, size, host, sizeof host, NULL, 0, NI_NUMERICHOST) != 0) {
+        return false;
+    }
+    mapping = has_prefix_any_case(host, MAPPED_IPV4) ? strlen(MAPPED_IPV4) : 0;
+    return strcasecmp(host + mapping, asked->host) == 0;
+}
+
+/* Decides whether a Host header names this server. The port does not matter, because a tunnel changes it. */
+static bool is_own_host(const struct http_request *r, const char *host)
+{
+    const struct server *s = r->server;
     struct endpoint asked;
 
     return strchr(host, '/') == NULL && endpoint_parse(host, &asked) &&
-           (endpoint_is_loopback(&asked) || has_host(own_url(s), &asked) || has_host(s->options.listen, &asked));
+           (endpoint_is_loopback(&asked) || has_host(own_url(s), &asked) || has_host(s->options.listen, &asked) ||
+               is_connected_to(r, &asked));
+}
+
+void access_log_in(struct http_request *r)
+{
+    if (r->server->users != NULL) {
+        r->permissions = users_permissions(r->server->users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION));
+    }
 }
 
 bool access_check_host(struct http_request *r)
 {
     const char *host = request_header(r, MHD_HTTP_HEADER_HOST);
 
-    if (r->server->users == NULL && host != NULL && !is_own_host(r->server, host)) {
+    if ((r->permissions & LOGGED_IN) == 0 && host != NULL && !is_own_host(r, host)) {
         reply_error(r, MHD_HTTP_FORBIDDEN,
-            "the Host header does not name this server. Connect to localhost, or start the server with --auth, or "
-            "with this name in --http-advertise");
+            "the Host header does not name this server. Connect to localhost, or log in as a user of --auth, or "
+            "start the server with this name in --http-advertise");
     }
     return r->status == 0;
 }
@@ -132,22 +163,82 @@ bool access_check_origin(struct http_request *r)
 bool access_check_permissions(struct http_request *r, unsigned needed)
 {
     const char *sender = request_header(r, "X-Requested-With");
-    unsigned granted;
 
-    if (r->server->users == NULL) {
+    if (r->server->users == NULL || (needed & ~r->permissions) == 0) {
         return true;
     }
-    granted = users_permissions(r->server->users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION));
-    if ((needed & ~granted) == 0) {
-        return true;
-    }
-    if ((granted & LOGGED_IN) != 0 && sender != NULL && strcmp(sender, "dust-console") == 0) {
+    if ((r->permissions & LOGGED_IN) != 0 && sender != NULL && strcmp(sender, "dust-console") == 0) {
         reply_error(r, MHD_HTTP_FORBIDDEN, "this user lacks a permission. Add it in the users file");
     } else {
         reply_empty(r, MHD_HTTP_UNAUTHORIZED);
     }
     return false;
 }
+
+/* ---- local users ---- */
+
+static bool is_exempt(const struct http_request *r)
+{
+    return r->server->users != NULL || r->client->may_do_everything;
+}
+
+/* `who` ends the sentence "only those who ...". */
+static bool refuse_user(struct http_request *r, const char *who)
+{
+    if (r->client->user.id == OWNER_UNKNOWN) {
+        reply_error(r, MHD_HTTP_FORBIDDEN,
+            "the server cannot tell which local user has made this connection. Connect directly, from the server's "
+            "machine or container, " OR_LOG_IN);
+    } else {
+        reply_error(r, MHD_HTTP_FORBIDDEN,
+            "without --auth, this is only for those who %s, and user %u is not one. Connect as such a user, " OR_LOG_IN,
+            who, (unsigned)r->client->user.id);
+    }
+    return false;
+}
+
+bool access_check_user(struct http_request *r, const char *name)
+{
+    if (is_exempt(r)) {
+        return true;
+    }
+    if (!atomic_load(&r->server->attached)) {
+        reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE, "store not ready: the member is starting. Retry later");
+        return false;
+    }
+    if (name[0] == '\0') {
+        return access_check_database(r, r->server->path);
+    }
+    return client_may_ask_for(r->client, name) || refuse_user(r, MAY_WRITE);
+}
+
+bool access_check_database(struct http_request *r, const char *path)
+{
+    return is_exempt(r) || client_may_write(r->client, path) || refuse_user(r, MAY_WRITE);
+}
+
+bool access_check_directory(struct http_request *r, const char *path)
+{
+    return is_exempt(r) || client_may_change_directory(r->client, path) ||
+           refuse_user(r, "may write to the database's directory");
+}
+
+bool access_check_all_databases(struct http_request *r)
+{
+    return is_exempt(r) || client_owns_member(r->client) || refuse_user(r, "own the member's first database");
+}
+
+bool access_is_stranger(struct http_request *r)
+{
+    return !is_exempt(r) && !(atomic_load(&r->server->attached) && client_may_write(r->client, r->server->path));
+}
+
+bool access_may_read_log(const struct http_request *r)
+{
+    return r->server->users != NULL ? (r->permissions & MAY_BACKUP) != 0 : client_owns_member(r->client);
+}
+
+/* ---- headers ---- */
 
 /* Returns the value for Access-Control-Allow-Origin, or NULL. Browsers take only one origin, so of a list it is the
  * request's. */

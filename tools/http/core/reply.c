@@ -73,6 +73,9 @@ void reply_error(struct http_request *r, unsigned status, const char *format, ..
     va_start(ap, format);
     vsnprintf(text, sizeof text, format, ap);
     va_end(ap);
+    if (r->is_stranger && status >= MHD_HTTP_INTERNAL_SERVER_ERROR) {
+        snprintf(text, sizeof text, CAUSE_WITHHELD);
+    }
 
     /* An EventSource gives up for good at a 503, so it gets a 200 that tells it to retry. */
     if (status == MHD_HTTP_SERVICE_UNAVAILABLE && is_from_event_source(r)) {

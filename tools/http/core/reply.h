@@ -7,6 +7,9 @@
 
 #include "tools/http/core/request.h"
 
+/* For a stranger (request.h), in place of an error that could name a file or a database. */
+#define CAUSE_WITHHELD "the member cannot answer. `dust status` shows why"
+
 #define TYPE_JSON "application/json; charset=utf-8"
 #define TYPE_TEXT "text/plain; charset=utf-8"
 #define TYPE_EVENTS "text/event-stream"

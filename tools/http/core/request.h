@@ -18,6 +18,9 @@ struct http_request {
     struct server *server;
     struct MHD_Connection *connection;
     int socket;
+    struct client *client; /* NULL if the connection is over the limit */
+    unsigned permissions;  /* with a users file: those of its login (users.h) */
+    bool is_stranger;      /* it is answered only because its route is open to all, so the answer must hold no data */
     const char *method;
     const char *path; /* decoded, without the query */
     char *target;     /* the path and the query, as they were sent */

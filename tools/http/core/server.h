@@ -7,6 +7,7 @@
 
 #include <limits.h>
 #include <stdatomic.h>
+#include <sys/types.h>
 #include <time.h>
 
 #include "tools/http/core/data_state.h"
@@ -29,7 +30,9 @@ struct server {
     atomic_bool stopping;       /* whoever waits should give up */
     struct stats stats;
     struct data_state data;
-    struct users *users; /* NULL without --auth */
+    struct users *users;                 /* NULL without --auth */
+    struct socket_owners *socket_owners; /* NULL with --auth; for the listener's thread */
+    uid_t user;                          /* of this process */
     struct watchdog *watchdog;
     struct http_database first;
     struct database_pool *database_pool; /* the other databases */

@@ -160,7 +160,7 @@ static void create(struct http_request *r)
 
     if (!is_utf8(r->database, strlen(r->database))) {
         reply_error(r, 400, "the name is not UTF-8. Encode it as UTF-8, and then with percent signs");
-    } else if (choose_path(r, path) && make_directories(r, path)) {
+    } else if (choose_path(r, path) && access_check_directory(r, path) && make_directories(r, path)) {
         pthread_mutex_lock(&creating);
         if (atomic_load(&r->server->stopping)) {
             reply_error(r, 503, NOT_READY);
@@ -216,7 +216,7 @@ void databases_change(struct http_request *r)
         lookup_reply_unknown(r);
     } else if (found.id == 0) {
         reply_error(r, 409, "the member's first database cannot be dropped. To empty it, load an empty database");
-    } else {
+    } else if (access_check_database(r, found.path) && access_check_directory(r, found.path)) {
         drop(r, found.id);
     }
 }

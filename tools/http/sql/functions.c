@@ -5,6 +5,7 @@
 
 #include "tools/http/util/keywords.h"
 #include "vfs/util/sql_scan.h"
+#include "vfs/util/text_match.h"
 
 #define NAME_MAX_BYTES 255 /* SQLite's limit */
 #define FUNCTIONS_MAX 64
@@ -43,6 +44,9 @@ const char *function_refusal_behind(const char *message, bool may_write)
 
             return function_refusal(name, strcspn(name, "("), may_write);
         }
+    }
+    if (has_prefix_any_case(message, "no such table: ") && strcasestr(message, "dust_starts") != NULL) {
+        return "SQL over HTTP cannot read dust_starts, because a command line may hold a secret";
     }
     return NULL;
 }

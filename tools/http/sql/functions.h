@@ -12,7 +12,7 @@
 /* Why a client may not call the function whose name is these `size` bytes, or NULL if it may. */
 const char *function_refusal(const char *name, size_t size, bool may_write);
 
-/* If SQLite's error message is about a function that has been removed, why it was. Otherwise NULL. */
+/* If SQLite's error message is about a function or a table that has been removed, why it was. Otherwise NULL. */
 const char *function_refusal_behind(const char *message, bool may_write);
 
 /* Removes every function that has a refusal, except the built-in load_extension(), which can only be turned off. No

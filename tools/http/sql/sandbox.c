@@ -83,8 +83,6 @@ static int authorize(
         refusal = check_pragma(box, first, second);
     } else if (action == SQLITE_ATTACH) {
         refusal = check_attach(box, first);
-    } else if (action == SQLITE_READ && first != NULL && strcasecmp(first, "dust_starts") == 0) {
-        refusal = "SQL over HTTP cannot read dust_starts, because a command line may hold a secret";
     } else if (action != SQLITE_READ && schema != NULL && strcasecmp(schema, "main") != 0) {
         box->changed = true; /* whatever creates a temporary object inserts into the schema table of "temp" */
     }

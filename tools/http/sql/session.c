@@ -8,15 +8,20 @@
 
 #include "tools/common/any_schema.h"
 #include "tools/common/statement.h"
+#include "tools/http/core/access.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/functions.h"
 #include "tools/http/sql/sandbox.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/text_match.h"
 
 #define WAIT_MS 2000u /* for a session, when all are in use */
 #define FRESHNESS_MAX_MS 86400000u
 #define KEPT_SQL_MAX 2048u
 #define SERVICE_UNAVAILABLE 503
+#define LOG_REFUSAL                                                                                                    \
+    "dust_log.statements has the SQL of every database. Log in as a user with the permission \"backup\", or without "  \
+    "--auth connect as the owner of the member's first database"
 
 struct session {
     struct sessions *all;
@@ -27,6 +32,7 @@ struct session {
     sqlite3_stmt *kept;
     enum level level;
     uint64_t freshness_ms;
+    bool shows_log; /* PRAGMA dust_admin is on. That gives a client's SQL no more, because the functions are removed */
     struct sandbox sandbox;
     struct watch watch;
     char error[HTTP_ERROR_MAX];
@@ -76,6 +82,7 @@ static int configure(struct session *s)
         "PRAGMA foreign_keys = %d; SELECT dust_id()",
         s->kind == SESSION_WRITE ? "immediate" : "deferred", o->foreign_keys);
     s->level = LEVEL_STALE;
+    s->shows_log = true;
     rc = run_own(s, sql);
 
     /* From here on, each kind is confined further: all but SESSION_ADMIN lose functions, and a client's also get the
@@ -88,6 +95,12 @@ static int configure(struct session *s)
         rc = functions_remove_refused(s->db, s->kind == SESSION_WRITE);
     }
     if (rc != SQLITE_OK || s->kind == SESSION_OWN) {
+        return rc;
+    }
+
+    /* An authorizer would not do, because SQLite does not ask it about the columns of a USING. */
+    rc = sqlite3_create_module(s->db, "dust_starts", NULL, NULL);
+    if (rc != SQLITE_OK) {
         return rc;
     }
     rc = run_own(s, "PRAGMA writable_schema = RESET");
@@ -175,7 +188,7 @@ static void return_to_pool(struct sessions *all, enum session_kind kind, struct 
 }
 
 /* Takes a session from the pool of its kind or opens a new one, and waits up to WAIT_MS if all are in use. */
-struct session *session_take_for_server(
+static struct session *take(
     struct http_database *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
 {
     struct timespec until = deadline_in_ms(WAIT_MS);
@@ -220,6 +233,33 @@ struct session *session_take_for_server(
     return s;
 }
 
+static bool runs_clients_sql(enum session_kind kind)
+{
+    return kind == SESSION_READ || kind == SESSION_WRITE;
+}
+
+/* Sets whether a client's SQL can read the recorded SQL. Returns the session, or gives it back and returns NULL. */
+static struct session *show_log(struct session *s, bool shows_log, char error[HTTP_ERROR_MAX])
+{
+    if (s == NULL || !runs_clients_sql(s->kind) || s->shows_log == shows_log) {
+        return s;
+    }
+    if (run_own(s, shows_log ? "PRAGMA dust_admin = 1" : "PRAGMA dust_admin = 0") != SQLITE_OK) {
+        snprintf(error, HTTP_ERROR_MAX, "cannot open the database: %s", sqlite3_errmsg(s->db));
+        session_discard(s);
+        session_give(s);
+        return NULL;
+    }
+    s->shows_log = shows_log;
+    return s;
+}
+
+struct session *session_take_for_server(
+    struct http_database *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
+{
+    return show_log(take(d, kind, level, error), false, error);
+}
+
 struct session *session_take(struct http_request *r, enum session_kind kind, enum level level)
 {
     return session_take_of(r, r->served, kind, level);
@@ -229,7 +269,8 @@ struct session *session_take_of(
     struct http_request *r, struct http_database *d, enum session_kind kind, enum level level)
 {
     char error[HTTP_ERROR_MAX];
-    struct session *s = session_take_for_server(d, kind, level, error);
+    bool shows_log = runs_clients_sql(kind) && access_may_read_log(r);
+    struct session *s = show_log(take(d, kind, level, error), shows_log, error);
 
     if (s == NULL) {
         reply_error(r, SERVICE_UNAVAILABLE, "%s", error);
@@ -380,7 +421,10 @@ const char *session_error(struct session *s)
     if (refusal == NULL && code == SQLITE_ERROR) {
         refusal = function_refusal_behind(s->error, s->kind == SESSION_WRITE);
     }
-    if (refusal != NULL) {
+    if (code == SQLITE_ERROR && has_prefix_any_case(s->error, "dust_log.statements ")) {
+        snprintf(
+            s->error, sizeof s->error, LOG_REFUSAL); /* dust's own text advises a PRAGMA that a client cannot send */
+    } else if (refusal != NULL) {
         add_cause(s, refusal);
         s->sandbox.refusal = NULL;
     } else if (schema_is_unknown_to(s->error)) {

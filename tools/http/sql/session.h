@@ -5,6 +5,7 @@
  * Invariants:
  * - An idle session has no transaction, no temporary object and no changed PRAGMA, so nothing leaks between requests.
  * - A client's SQL runs only in a session that sandbox.h guards.
+ * - That SQL sees the statements in dust_log only if its request may (access.h).
  * - There are at most SESSIONS_MAX of each kind for each database, so a flood of queries cannot keep a probe from
  *   being answered.
  * - A session is connected to the database with the id that it was asked for, and never to a later one of that name.

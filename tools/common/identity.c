@@ -1,4 +1,4 @@
-#include "tools/view/identity.h"
+#include "tools/common/identity.h"
 
 #include <errno.h>
 #include <fcntl.h>

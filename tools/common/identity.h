@@ -3,8 +3,8 @@
  * Without CAP_SYS_PTRACE, as in a container, root may inspect another user's process only from a thread that has the same
  * ids. The C library would change the ids of all threads, so these functions make the system calls themselves. They change
  * only the calling thread, and do nothing without CAP_SETUID and CAP_SETGID. Any thread. */
-#ifndef DUST_TOOLS_VIEW_IDENTITY_H
-#define DUST_TOOLS_VIEW_IDENTITY_H
+#ifndef DUST_TOOLS_COMMON_IDENTITY_H
+#define DUST_TOOLS_COMMON_IDENTITY_H
 
 #include <stdbool.h>
 #include <sys/resource.h>
