@@ -187,6 +187,8 @@ def test_several_databases_by_patterns(box, measured, meter, how):
     b = program("b", DUST_BIND=address(), DUST_JOIN=first)
     measured.open(b, make(box.path("b/one/two/own.db")))  # it joins with the first database, and then imports this one
     wait_until("a has all three", lambda: a.one("SELECT count(*) FROM dust_databases") == 3)
+    for conn in "main", "added":
+        measured.statement(a, "PRAGMA dust_admin = 1", conn=conn)
     measured.select(a, "dust_backup('%s')" % box.path("backup.sqlite"), conn="added")
     a.close("added")
     measured.select(a, "dust_rename('one/two/imported.db', 'one/two/renamed.db')")
