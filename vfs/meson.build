@@ -8,6 +8,7 @@ dustvfs_sources = files(
   'util/err.c',
   'util/exclusions.c',
   'util/fd.c',
+  'util/file_rights.c',
   'util/file_time.c',
   'util/log_pieces.c',
   'util/metrics.c',

@@ -33,10 +33,10 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/own_fds.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 
 #define CHUNK 65536
@@ -161,7 +161,7 @@ static int copy_named(struct recovery *r, const char *name, struct err *e)
         in.db->pMethods->xFileSize(in.db, &in.size) != SQLITE_OK) {
         rv = err_set(e, DUST_IO, "cannot read %s", r->src);
     } else if ((rv = hold(r, in.db, e)) == DUST_OK) {
-        out = fd_high(open(r->dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, r->mode));
+        out = fd_high(open(r->dest, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
         r->made_file = out >= 0;
         rv = out < 0 ? err_sys(e, errno, "cannot create %s", r->dest) : copy_to(r, &in, out, r->dest, e);
         fd_close(out);
@@ -507,7 +507,6 @@ static int check_names(struct recovery *r, struct err *e)
     if (placeholder_stat(r->src, &st) != 0) {
         return err_set(e, DUST_NOTFOUND, "%s does not exist", r->src);
     }
-    r->mode = (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
     r->has_folder = registry_is_member_path(r->src) && !label_exists(r->src);
     return folder_check_new(r->dest, e);
 }
@@ -549,7 +548,7 @@ int recovery_run_one(struct recovery *r, struct err *e)
         rv = new_cluster_record_origin(r->lib->base, r->dest, &origin, r->part_name, e);
     }
     if (rv == DUST_OK) {
-        ownership_give(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest);
+        file_rights_copy(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest, S_IRUSR | S_IWUSR);
         r->made_file = false;
         database_free(r->db);
         r->db = NULL;
@@ -594,7 +593,7 @@ int recovery_run_from_base(struct recovery *r, struct file_facts *base, struct e
         unlink(r->dest);
         return rv;
     }
-    ownership_give(r->src, r->dest);
+    file_rights_copy(r->src, r->dest, S_IRUSR | S_IWUSR);
     return DUST_OK;
 }
 

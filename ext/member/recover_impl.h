@@ -15,7 +15,6 @@ struct recovery {
     char src[PATH_SIZE], dest[PATH_SIZE];
     bool has_folder, force, checks_majority;
     bool forgives_log;           /* it may end early, or have a gap */
-    mode_t mode;                 /* for dest: nobody may read it who may not read src */
     bool made_file, made_folder; /* dest's */
     bool log_lost;               /* it could not be read, not all of it */
     unsigned unread;             /* sectors of src that the disk does not give back */

@@ -23,6 +23,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
@@ -177,7 +178,6 @@ static int recover_one(
 {
     struct recovery *one = &s->one;
     struct file_facts base;
-    struct stat st;
     int rv = folder_check_new(dest, e);
 
     *one = (struct recovery){.lib = s->log.lib,
@@ -194,9 +194,6 @@ static int recover_one(
     } else {
         memcpy(one->src, s->log.src, sizeof one->src);
     }
-
-    /* The copy must not be readable by everybody unless the original is. */
-    one->mode = placeholder_stat(one->src, &st) == 0 && (st.st_mode & S_IROTH) != 0 ? 0644 : 0600;
     if (rv == DUST_OK && choose_base(one, &base)) {
         s->n_from_base++;
         rv = recovery_run_from_base(one, &base, e);
@@ -204,6 +201,19 @@ static int recover_one(
         rv = recovery_run_one(one, e);
     }
     return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
+}
+
+/* Gives the directories on the way to a database the rights of their originals, which may be all that keeps it private. */
+static void copy_directory_rights(const struct several *s, const char *name)
+{
+    OFF_STACK(char, from, 2 * PATH_SIZE);
+    OFF_STACK(char, to, 2 * PATH_SIZE);
+
+    for (const char *slash = strchr(name, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
+        snprintf(from, 2 * PATH_SIZE, "%.1000s/%.*s", s->root.dir, (int)(slash - name), name);
+        snprintf(to, 2 * PATH_SIZE, "%s/%.*s", s->request->dest, (int)(slash - name), name);
+        file_rights_copy(from, to, S_IRWXU);
+    }
 }
 
 /* Recovers one database into the new directory, and counts the result. A failure does not stop the others. */
@@ -216,6 +226,7 @@ static void recover_into(struct several *s, const struct listing *l)
 
     snprintf(dest, 2 * PATH_SIZE, "%s/%s", s->request->dest, name);
     if (rv == DUST_OK) {
+        copy_directory_rights(s, name);
         rv = recover_one(s, l, dest, s->log.found.n_added != 0 ? name : NULL, &why);
     }
 
@@ -232,16 +243,19 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
 {
     const char *dest = s->request->dest;
     bool has_store = false;
-    struct stat st;
 
     /* A store has the rights of the subdirectories, which come only with its files. */
     for (unsigned i = 0; i < s->log.found.n_added; i++) {
         has_store = has_store || is_file_store(s->listings[i].name);
     }
-    if (mkdir(dest, !has_store && stat(s->request->src, &st) == 0 ? st.st_mode & 0777 : 0700) != 0) {
+    if (mkdir(dest, 0700) != 0) {
         return err_sys(e, errno, "cannot create %s", dest);
     }
-    ownership_give(s->request->src, dest);
+    if (has_store) {
+        ownership_give(s->request->src, dest);
+    } else {
+        file_rights_copy(s->request->src, dest, S_IRWXU);
+    }
     recover_into(s, NULL);
     for (unsigned i = 0; i < s->log.found.n_added; i++) {
         if (!vid_none(&s->listings[i].born)) {

@@ -39,6 +39,7 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/former_databases.h"
 #include "vfs/util/hand_out_mark.h"
 #include "vfs/util/off_stack.h"
@@ -469,6 +470,7 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 static int make_parents(const struct paths *paths, struct err *e)
 {
     const char *name = paths->own + strlen(paths->root.dir) + 1;
+    const char *top = paths->root.dir[0] != '\0' ? paths->root.dir : "/";
     OFF_STACK(char, first, 2 * PATH_SIZE);
     char part[OWN_PATH_SIZE];
     struct stat root;
@@ -481,13 +483,12 @@ static int make_parents(const struct paths *paths, struct err *e)
             rv = errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", part);
             continue;
         }
-        if (stat(paths->root.dir[0] != '\0' ? paths->root.dir : "/", &root) == 0) {
-            (void)!lchown(part, root.st_uid, root.st_gid);
 
-            /* With --data, the directory's own mode comes with the files. */
-            if (!ownership_is_per_database(first, paths->own)) {
-                (void)!fchmodat(AT_FDCWD, part, root.st_mode & 07777, AT_SYMLINK_NOFOLLOW);
-            }
+        /* With --data, the directory's own rights come with the files. */
+        if (!ownership_is_per_database(first, paths->own)) {
+            file_rights_copy(top, part, 0);
+        } else if (stat(top, &root) == 0) {
+            (void)!lchown(part, root.st_uid, root.st_gid);
         }
         rv = placement_flush_parent(part, e);
     }

@@ -60,7 +60,7 @@ static void copy_owner(const char *path, const char *dest)
 {
     char real[REAL_PATH_SIZE];
 
-    saved_owners_copy(path, destination_real_path(dest, real));
+    saved_owners_copy(path, destination_real_path(dest, real), SAVED_FOR_WRITERS);
 }
 
 /* Copies one database to `dest`. `say` is set if that is the whole backup. Returns EXIT_INCOMPLETE if the copy may lack
@@ -225,16 +225,17 @@ static void copy_owners(char **cells, int n, const char *dest)
 {
     char real[REAL_PATH_SIZE], original[REAL_PATH_SIZE], copy[2 * REAL_PATH_SIZE];
     const char *top = destination_real_path(dest, real);
+    enum saved_readers readers = has_store(cells, n) ? SAVED_AS_ORIGINAL : SAVED_FOR_WRITERS;
 
     for (int i = 1; i <= n; i++) {
         char *end, *original_end;
 
         snprintf(copy, sizeof copy, "%s/%s", top, row_at(cells, i)[NAME]);
         snprintf(original, sizeof original, "%s", row_at(cells, i)[PATH]);
-        saved_owners_copy(original, copy);
+        saved_owners_copy(original, copy, readers);
         while ((end = strrchr(copy + strlen(top), '/')) != NULL && (original_end = strrchr(original, '/')) != NULL) {
             *end = *original_end = '\0';
-            saved_owners_copy(original, copy);
+            saved_owners_copy(original, copy, readers);
         }
     }
 }

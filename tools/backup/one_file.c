@@ -34,7 +34,8 @@ struct finding {
     char name[DATABASE_NAME_MAX + 1], file[RESTORED_PATH_SIZE], namesake[REAL_PATH_SIZE];
     bool has_stores, exists, may_have_existed;
     bool is_database, was_database, was_renamed, holds_databases;
-    uint64_t database; /* with `was_database`: the id of the last one that has had the path */
+    uint64_t database;         /* with `was_database`: the id of the last one that has had the path */
+    struct file_rights rights; /* those that a store has for the path. Without any, the mode is 0 */
 };
 
 struct job {
@@ -172,6 +173,21 @@ static int search_store(struct job *j, const char *work, const struct restored_f
     return DUST_OK;
 }
 
+/* Notes the rights that one restored store has for the path, in case that is a database. */
+static void note_rights(struct job *j, const char *work, const struct restored_file *store)
+{
+    char real[REAL_PATH_SIZE], file[2 * REAL_PATH_SIZE], path[2 * REAL_PATH_SIZE];
+    const char *top = real_path(work, real);
+    struct file_rights rights;
+
+    /* Only --data stores the rights of databases, and its store lies at the top. */
+    snprintf(file, sizeof file, "%s/%" PRIu64, top, store->id);
+    snprintf(path, sizeof path, "%s/%s", top, as_name(j->path));
+    if (strchr(store->name, '/') == NULL && export_find_rights(file, path, &rights) && S_ISREG(rights.mode)) {
+        j->found.rights = rights;
+    }
+}
+
 /* Sets j->found for the request's point. Returns an exit code. */
 static int look_up(struct job *j, struct restore_request request)
 {
@@ -189,6 +205,7 @@ static int look_up(struct job *j, struct restore_request request)
     f->store = (struct store_version){f->name, f->file, stores.generation, stores.index, stores.time_us};
     for (size_t i = 0; rv == DUST_OK && i < stores.n; i++) {
         rv = search_store(j, work, &stores.files[i], &e);
+        note_rights(j, work, &stores.files[i]);
     }
     free(stores.files);
 
@@ -531,13 +548,14 @@ static int restore(const struct request *r, struct job *j, bool *is_database)
     return j->found.exists ? restore_found(r, j) : not_found(j);
 }
 
-int one_file_restore(const struct request *r, bool *is_database)
+int one_file_restore(const struct request *r, bool *is_database, struct file_rights *rights)
 {
     struct job j = {.path = NULL};
     int rv = begin(r, &j);
 
     if (rv == EXIT_OK) {
         rv = restore(r, &j, is_database);
+        *rights = j.found.rights;
     }
     versions_end();
     return rv;

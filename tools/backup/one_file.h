@@ -13,8 +13,10 @@
 
 #include "tools/archive/core/module.h"
 #include "tools/dust/command.h"
+#include "vfs/util/file_rights.h"
 
-int one_file_restore(const struct request *r, bool *is_database);
+/* `rights` gets those that the archive has for a database, or else the mode 0. */
+int one_file_restore(const struct request *r, bool *is_database, struct file_rights *rights);
 
 /* `plain` is the request for the same range without --file. */
 int one_file_history(const struct request *r, const struct history_request *plain, bool *is_database);

@@ -25,6 +25,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/former_databases.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
@@ -515,20 +516,37 @@ static int commit(struct content *c, struct replacement *r)
     return rv == DUST_OK ? r->refusal : cluster_complain("replace", c->path, &e);
 }
 
+/* Gives the database the rights of the file that it has got its content from. It keeps its owner, and only a file of that owner's
+ * changes its group. */
+static void take_rights(const char *path, int from)
+{
+    int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    struct file_rights rights;
+    struct stat source, st;
+
+    if (fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && fstat(from, &source) == 0) {
+        file_rights_read(FD_LINK(from), &source, &rights);
+        if (source.st_uid != st.st_uid) {
+            rights.uid = st.st_uid;
+            file_rights_adapt_to_group(&rights, st.st_gid);
+        }
+        file_rights_allow_owner(&rights, S_IRUSR | S_IWUSR);
+        file_rights_set(fd, &rights);
+    }
+    fd_close(fd);
+}
+
 /* Makes a database that was deleted, or was only a placeholder, visible to the program. The file exists again for the
  * program, with the new one's mode. dust still has to write to it. */
 static int show_file(const char *path, int fd)
 {
-    struct stat st;
     struct err e;
 
     unlink(DATA_FILE(path, DATA_DELETED));
     if (placeholder_use(path, &e) != DUST_OK) {
         return cluster_complain("create", path, &e);
     }
-    if (fstat(fd, &st) == 0) {
-        (void)!fchmodat(AT_FDCWD, path, (st.st_mode & 0777) | 0600, AT_SYMLINK_NOFOLLOW);
-    }
+    take_rights(path, fd);
     return 0;
 }
 

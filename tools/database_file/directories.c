@@ -24,6 +24,7 @@
 #include "tools/database_file/operations.h"
 #include "tools/database_file/rename_intent.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
@@ -90,7 +91,7 @@ int files_rmdir(const struct file_rules *rules, const char *dir)
 
 struct directory {
     struct directory *next;
-    struct stat st;
+    struct file_rights rights;
     bool has_database; /* in it or below it. Any other directory moves as a whole */
     char path[];       /* the new one */
 };
@@ -184,22 +185,24 @@ static enum tree_step move_rest(void *ctx, const char *path, enum tree_kind kind
     return m->error != 0 ? TREE_STOP : TREE_NEXT;
 }
 
-/* Records a directory's new path, owner and mode before the move, so that it can be created again there. */
+/* Records a directory's new path and its rights before the move, so that it can be created again there. */
 static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind kind)
 {
     char name[REAL_PATH_SIZE];
     struct move *m = ctx;
     struct directory *d;
+    struct stat st;
 
     if (kind != TREE_DIRECTORY || path_is_in_state(path)) {
         return TREE_NEXT;
     }
     d = calloc(1, sizeof *d + strlen(moved(m, path, name)) + 1);
-    if (d == NULL || lstat(path, &d->st) != 0) {
+    if (d == NULL || lstat(path, &st) != 0) {
         m->error = errno;
         free(d);
         return TREE_STOP;
     }
+    file_rights_read(path, &st, &d->rights);
     memcpy(d->path, name, strlen(name) + 1);
     d->has_database = names_rename_matters(NULL, path, d->path);
     *m->last = d;
@@ -207,7 +210,7 @@ static enum tree_step note_directory(void *ctx, const char *path, enum tree_kind
     return TREE_ENTER;
 }
 
-/* Gives a directory at its new path the old owner and mode, and creates it if need be. The member has made some of the
+/* Gives a directory at its new path the old rights, and creates it if need be. The member has made some of the
  * new directories itself, and has removed the old ones that were empty. */
 static void restore_directory(const struct directory *d)
 {
@@ -216,8 +219,7 @@ static void restore_directory(const struct directory *d)
     (void)mkdir(d->path, 0700);
     fd = open(d->path, O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC);
     if (fd >= 0) {
-        (void)!fchown(fd, d->st.st_uid, d->st.st_gid);
-        (void)fchmod(fd, d->st.st_mode & 07777);
+        file_rights_set(fd, &d->rights);
         close(fd);
     }
 }

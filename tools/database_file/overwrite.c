@@ -14,6 +14,7 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/settle.h"
 #include "tools/database_file/staging.h"
+#include "vfs/util/acl.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
@@ -103,7 +104,7 @@ static int stage(struct opening *o)
     return o->has_watcher ? staging_watch(o->rules, o->first, &o->note, o->slot) : 0;
 }
 
-/* Gives the staging file the database's owner and mode, which may have changed since it was created. Otherwise the
+/* Gives the staging file the database's rights, which may have changed since it was created. Otherwise the
  * commit would bring the old mode back, and `cp -p` could skip its chown because of the old owner. */
 static void follow_database_permissions(const struct opening *o)
 {
@@ -117,7 +118,8 @@ static void follow_database_permissions(const struct opening *o)
     if ((staged.st_mode & 0777) == 0) {
         return;
     }
-    if (staged.st_mode != database.st_mode || staged.st_uid != database.st_uid || staged.st_gid != database.st_gid) {
+    if (staged.st_mode != database.st_mode || staged.st_uid != database.st_uid || staged.st_gid != database.st_gid ||
+        acl_exists(o->staged) || acl_exists(o->note.path)) {
         ownership_copy(o->note.path, o->fd);
     }
 }

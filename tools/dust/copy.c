@@ -27,6 +27,7 @@
 #include "tools/dust/saved_owners.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
@@ -191,6 +192,7 @@ int run_restore(struct request *r)
 {
     const char *from = r->args[0], *path = r->args[1];
     struct restore_outcome outcome = {.is_directory = false};
+    struct file_rights rights = {.mode = 0};
     char real[REAL_PATH_SIZE], beside[RESTORED_PATH_SIZE];
     struct stat st;
     bool is_into_directory = is_archive_url(from) && stat(path, &st) == 0 && S_ISDIR(st.st_mode);
@@ -199,7 +201,7 @@ int run_restore(struct request *r)
     if (rv == EXIT_OK && flags_given(r, "--file") != NULL) {
         bool is_database = false;
 
-        rv = one_file_restore(r, &is_database);
+        rv = one_file_restore(r, &is_database, &rights);
         if (!is_database) {
             return rv;
         }
@@ -226,6 +228,8 @@ int run_restore(struct request *r)
     }
     if (!is_archive_url(from)) {
         saved_owners_give_one(beside);
+    } else if (rights.mode != 0 && !is_into_directory) {
+        saved_owners_give_rights(beside, &rights);
     }
     restore_keep_programs_away(beside, false);
     rv = is_archive_url(from) ? outcome.files_status : copy_files(r, saved_files_companion(from, beside), false);
@@ -245,14 +249,16 @@ int run_restore(struct request *r)
 }
 
 /* A directory with a store stays private until its subdirectories have their own rights. */
-static void copy_mode(const char *from, const char *to)
+static void copy_rights(const char *from, const char *to)
 {
     char link[OWNERS_LINK_SIZE];
+    struct file_rights rights;
     struct stat original, st;
     int fd = saved_owners_open(to, link, &st);
 
     if (fd >= 0 && stat(from, &original) == 0) {
-        (void)chmod(link, (st.st_mode & S_ISGID) | (original.st_mode & ACCESSPERMS));
+        file_rights_read(from, &original, &rights);
+        file_rights_set(fd, &rights);
     }
     fd_close(fd);
 }
@@ -280,7 +286,7 @@ int run_recover(struct request *r)
     }
     if (names_directory(r->args[0])) {
         rv = saved_files_export(r->args[1]);
-        copy_mode(r->args[0], destination_real_path(r->args[1], real));
+        copy_rights(r->args[0], destination_real_path(r->args[1], real));
         return rv;
     }
     return copy_files(r, names_directory_of(first_database(r->args[0], real), dir), true);

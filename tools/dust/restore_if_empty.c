@@ -250,7 +250,7 @@ static int restore(const char *to, struct err *e)
 {
     struct restore_request r = {.path = to,
         .work = work,
-        .mode = 0644, /* as SQLite creates a database */
+        .mode = 0600, /* the original may have been private */
         .say = say,
         .warn = warn,
         .progress = archive_show_progress};

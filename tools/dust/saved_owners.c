@@ -8,6 +8,8 @@
 #include "tools/database_file/names.h"
 #include "tools/dust/saved_files.h"
 #include "tools/file_replication/export.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/placeholder.h"
@@ -34,36 +36,50 @@ int saved_owners_open(const char *path, char link[OWNERS_LINK_SIZE], struct stat
     return -1;
 }
 
-/* Gives the copy the original's group and, under root, its owner. Those who may write the original get access to it. */
-static void copy_to_one(const char *original, const char *copy)
+/* Takes all rights from those who may not both read and write. */
+static void keep_writers(struct acl *acl)
 {
-    char link[OWNERS_LINK_SIZE];
+    acl_apply_mask(acl);
+    for (struct acl_entry *entry = acl->entries; entry < acl->entries + acl->n; entry++) {
+        entry->rights = (entry->rights & (R_OK | W_OK)) == (R_OK | W_OK) ? R_OK | W_OK : 0;
+    }
+    acl_add_mask(acl);
+}
+
+/* Gives the copy the original's group and, under root, its owner. A database gets the rest of its rights too. */
+static void copy_to_one(const char *original, const char *copy, enum saved_readers readers)
+{
+    char link[OWNERS_LINK_SIZE], name[DATA_PATH_SIZE];
+    const char *file = placeholder_name(original, name);
+    struct file_rights rights;
     struct stat from, st;
-    bool has_group;
-    int fd = placeholder_stat(original, &from) == 0 ? saved_owners_open(copy, link, &st) : -1;
+    int fd = stat(file, &from) == 0 ? saved_owners_open(copy, link, &st) : -1;
 
     if (fd < 0) {
         return;
     }
-    has_group = chown(link, geteuid() == 0 ? from.st_uid : (uid_t)-1, from.st_gid) == 0;
-    if (has_group && S_ISREG(st.st_mode)) {
-        /* Each read bit is one above its write bit, so a group or others may read only if they may also write. */
-        mode_t writers = from.st_mode & (S_IWGRP | S_IWOTH), readers = from.st_mode & writers << 1;
-
-        (void)chmod(link, S_IRUSR | S_IWUSR | writers | readers);
+    if (S_ISREG(st.st_mode)) {
+        file_rights_read(file, &from, &rights);
+        if (readers == SAVED_FOR_WRITERS) {
+            keep_writers(&rights.access);
+        }
+        file_rights_allow_owner(&rights, S_IRUSR | S_IWUSR);
+        file_rights_set(fd, &rights);
+    } else {
+        (void)!chown(link, geteuid() == 0 ? from.st_uid : (uid_t)-1, from.st_gid);
     }
     close(fd);
 }
 
 static int copy_to_pack(const char *pack, void *index)
 {
-    copy_to_one(index, pack);
+    copy_to_one(index, pack, SAVED_FOR_WRITERS);
     return 0;
 }
 
-void saved_owners_copy(const char *original, const char *copy)
+void saved_owners_copy(const char *original, const char *copy, enum saved_readers readers)
 {
-    copy_to_one(original, copy);
+    copy_to_one(original, copy, readers);
     if (is_file_index(copy)) {
         pack_files_visit(copy, copy_to_pack, (void *)original);
     }
@@ -85,39 +101,46 @@ void saved_owners_init(struct saved_owners *owners, const char *first)
     saved_files_visit_stores(names_directory_of(first, dir), 1, note_store, owners);
 }
 
-static bool find_owner(const struct saved_owners *owners, const char *path, struct stat *out)
+/* The mode is 0 if only the owner and the group are known. */
+static bool find_rights(const struct saved_owners *owners, const char *path, struct file_rights *out)
 {
     char dir[PATH_SIZE];
+    struct stat st;
 
-    if (owners->store[0] != '\0' && export_find_owner(owners->store, path, out)) {
+    if (owners->store[0] != '\0' && export_find_rights(owners->store, path, out)) {
         return true;
     }
-    return stat(names_directory_of(path, dir), out) == 0;
+    if (stat(names_directory_of(path, dir), &st) != 0) {
+        return false;
+    }
+    *out = (struct file_rights){.uid = st.st_uid, .gid = st.st_gid};
+    return true;
 }
 
 void saved_owners_give(const struct saved_owners *owners, const char *path)
 {
     char link[OWNERS_LINK_SIZE];
-    struct stat st, owner;
+    struct file_rights rights;
+    struct stat st;
     int fd = saved_owners_open(path, link, &st);
 
     if (fd < 0) {
         return;
     }
-    if (st.st_uid == geteuid() && find_owner(owners, path, &owner)) {
-        /* The import needs to write. A read-only database gets its exact mode when the program starts. */
-        bool has_new_mode =
-            S_ISREG(st.st_mode) && S_ISREG(owner.st_mode) && chmod(link, (owner.st_mode & ACCESSPERMS) | S_IWUSR) == 0;
-        bool has_new_owner = geteuid() == 0 && chown(link, owner.st_uid, owner.st_gid) == 0;
-
-        if (has_new_mode || has_new_owner) {
-            ownership_follow(path);
+    if (st.st_uid == geteuid() && find_rights(owners, path, &rights)) {
+        if ((rights.mode & S_IFMT) == (st.st_mode & S_IFMT)) {
+            /* The import needs to write. What is read-only gets its exact mode when the program starts. */
+            file_rights_allow_owner(&rights, S_ISDIR(st.st_mode) ? S_IRWXU : S_IWUSR);
+            file_rights_set(fd, &rights);
+        } else if (geteuid() == 0) {
+            (void)!chown(link, rights.uid, rights.gid);
         }
+        ownership_follow(path);
     }
     close(fd);
 }
 
-/* The directories come first, because their owner may decide that of the database. */
+/* The directories come first, because their owner may decide that of the database, and they may keep it private. */
 void saved_owners_give_below(const struct saved_owners *owners, const char *root, const char *name, bool all_new)
 {
     char path[RESTORED_PATH_SIZE];
@@ -141,6 +164,24 @@ void saved_owners_give_one(const char *path)
 
     saved_owners_init(&owners, path);
     saved_owners_give(&owners, path);
+}
+
+void saved_owners_give_rights(const char *path, struct file_rights *rights)
+{
+    char link[OWNERS_LINK_SIZE];
+    struct stat st;
+    int fd = saved_owners_open(path, link, &st);
+
+    if (fd >= 0 && S_ISREG(st.st_mode)) {
+        /* Root has given the file to a new user, for whom the former group means nothing. */
+        if (geteuid() == 0 && st.st_uid != 0 && st.st_uid != rights->uid) {
+            rights->uid = st.st_uid;
+            file_rights_adapt_to_group(rights, st.st_gid);
+        }
+        file_rights_allow_owner(rights, S_IWUSR);
+        file_rights_set(fd, rights);
+    }
+    fd_close(fd);
 }
 
 bool saved_owners_are_missing(const char *first)

@@ -1,11 +1,11 @@
 /* saved_owners - gives the databases of a backup or a restore to their application's user, as their files are.
  *
- * A backup takes the owners from the originals. An archive has none, so they come from a saved store (tools/file_replication/export.h), or
+ * A backup takes the rights from the originals. An archive has none, so they come from a saved store (tools/file_replication/export.h), or
  * else from the database's directory.
  *
  * Invariant: no link is followed, and no file with a second name is changed, because that user may write to the directories.
  *
- * Failure case: this process may not change owners. The file then stays private to the user who created it.
+ * Failure case: this process may not change owners. The file then stays with the user who created it.
  *
  * All paths are real ones, except that of an original. */
 #ifndef DUST_TOOLS_DUST_SAVED_OWNERS_H
@@ -15,15 +15,23 @@
 #include <stdbool.h>
 #include <sys/stat.h>
 
+#include "vfs/util/file_rights.h"
+
 #define OWNERS_LINK_SIZE sizeof "/proc/self/fd/-2147483648"
 
 /* Returns a descriptor, and in `link` a name for chown(); or -1 if the invariant forbids a change. */
 int saved_owners_open(const char *path, char link[OWNERS_LINK_SIZE], struct stat *st);
 
-/* Gives a new database or directory the owner and group of its original. Whoever may write the original database may write the copy. */
-void saved_owners_copy(const char *original, const char *copy);
+/* Who may read a copy. A private directory may have protected the original, so only a copy in one can have all of its rights. */
+enum saved_readers { SAVED_FOR_WRITERS, SAVED_AS_ORIGINAL };
 
-/* The rest acts only under root, and on what is root's. */
+/* Gives a new database the rights of its original, and a new directory the owner and the group. */
+void saved_owners_copy(const char *original, const char *copy, enum saved_readers readers);
+
+/* Gives a database that was restored without its store the rights that the store had for it. It may change `rights`. */
+void saved_owners_give_rights(const char *path, struct file_rights *rights);
+
+/* The rest acts only on this user's own files, and changes owners only under root. */
 
 struct saved_owners {
     char store[PATH_MAX]; /* or empty */

@@ -27,6 +27,7 @@
 /* A file, a directory or a symbolic link. All zeros: there is none. */
 struct file_entry {
     int64_t mode, uid, gid, mtime_ns, size;
+    char *mode_text;  /* the mode with the access control lists (stored_rights.h), or NULL. It is allocated */
     uint8_t *content; /* the hashes of a file's chunks, or a link's target. It is allocated */
     size_t content_bytes;
 };
@@ -136,7 +137,7 @@ struct sync {
         int64_t noticed_ns; /* 0: the last `dust run` has ended in good order */
     } crash;                /* see crash_remains.h */
     struct recent_status {
-        int64_t newest;
+        int64_t newest, applied; /* rowids: the last one, and the last that was applied */
         uint64_t until_ms;
     } recent_status; /* see database_status_apply_recent */
     struct sync_progress progress;

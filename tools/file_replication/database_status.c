@@ -10,8 +10,10 @@
 #include "tools/database_file/names.h"
 #include "tools/file_replication/entry.h"
 #include "tools/file_replication/skipped.h"
+#include "tools/file_replication/stored_rights.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/file_time.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/plain_notes.h"
@@ -60,22 +62,17 @@ static struct notes read_notes(const char *path)
     return notes;
 }
 
-static bool is_stored(struct sync *s, const struct location *at, const struct notes *notes)
+static bool is_stored(struct sync *s, const char *key, const struct file_entry *status, const struct notes *notes)
 {
     return has_notes(s) &&
            sql_run(&s->store,
                "SELECT (mode, uid, gid, is_rollback, header) IS (?, ?, ?, ?, ?) FROM database_status WHERE path = ?",
-               "iiiitk", (int64_t)at->st.st_mode, (int64_t)at->st.st_uid, (int64_t)at->st.st_gid, notes->is_rollback,
-               notes->header, at->key);
+               "niiitk", status->mode, status->mode_text, status->uid, status->gid, notes->is_rollback, notes->header,
+               key);
 }
 
-static void store_if_changed(struct sync *s, const struct location *at, const char *path)
+static void store(struct sync *s, const char *key, const struct file_entry *status, const struct notes *notes)
 {
-    struct notes notes = read_notes(path);
-
-    if (is_stored(s, at, &notes)) {
-        return;
-    }
     sql_begin_write(&s->store);
     if (!has_notes(s)) {
         sql_script(&s->store,
@@ -83,9 +80,24 @@ static void store_if_changed(struct sync *s, const struct location *at, const ch
             "ALTER TABLE database_status ADD is_rollback; ALTER TABLE database_status ADD header");
     }
     sql_run(&s->store,
-        "REPLACE INTO database_status(path, mode, uid, gid, is_rollback, header) VALUES(?, ?, ?, ?, ?, ?)", "kiiiit",
-        at->key, (int64_t)at->st.st_mode, (int64_t)at->st.st_uid, (int64_t)at->st.st_gid, notes.is_rollback,
-        notes.header);
+        "REPLACE INTO database_status(path, mode, uid, gid, is_rollback, header) VALUES(?, ?, ?, ?, ?, ?)", "kniiit",
+        key, status->mode, status->mode_text, status->uid, status->gid, notes->is_rollback, notes->header);
+}
+
+/* The mode is always a text here, so that a number marks a row of a release before 0.9.0. */
+static void store_if_changed(struct sync *s, const struct location *at, const char *path)
+{
+    struct notes notes = read_notes(path);
+    struct file_entry status = {.mode = 0};
+    struct file_rights rights;
+
+    paths_read_rights(at, &rights);
+    stored_rights_encode(&rights, true, &status);
+    if (!is_stored(s, at->key, &status, &notes)) {
+        store(s, at->key, &status, &notes);
+        ownership_follow(path);
+    }
+    file_entry_clear(&status);
 }
 
 static bool is_old(const struct stat *st)
@@ -93,7 +105,7 @@ static bool is_old(const struct stat *st)
     return st->st_mtime < time(NULL) - OLD_S;
 }
 
-/* With --data, writes a database's owner and mode into the store if they have changed, or deletes its row if it is
+/* With --data, writes a database's rights into the store if they have changed, or deletes its row if it is
  * gone. */
 void database_status_store(struct sync *s, const struct location *at)
 {
@@ -167,34 +179,42 @@ static bool lacks_commits(const char *path)
     return head_facts_read(AT_FDCWD, path, &facts) && !facts.is_in_file;
 }
 
-/* Gives a database the stored mode, owner and time. The program's user may exchange the file meanwhile, so the one that
+/* A release before 0.9.0 has stored the mask of a list as the group's rights. To remove the list would give them to the group. */
+static bool may_keep_rights(const struct location *at, const struct file_entry *wanted)
+{
+    bool has_owner = geteuid() != 0 || at->st.st_uid == wanted->uid;
+
+    if (wanted->mode_text == NULL && has_owner && at->st.st_mode == wanted->mode && at->st.st_gid == wanted->gid) {
+        return true;
+    }
+    return file_entry_has_rights(wanted, at);
+}
+
+/* Gives a database the stored rights and time. The program's user may exchange the file meanwhile, so the one that
  * was examined is changed through its descriptor. One with O_PATH releases no locks when it is closed. `wanted` has no
  * time if that is not known for this version. */
 static void apply(struct sync *s, struct location *at, const struct file_entry *wanted)
 {
-    bool changes_owner = geteuid() == 0 && (at->st.st_uid != wanted->uid || at->st.st_gid != wanted->gid);
+    bool changes_rights = S_ISREG(at->st.st_mode) && !may_keep_rights(at, wanted);
     bool changes_time = wanted->mtime_ns > 0 && wanted->mtime_ns != nanoseconds_of(at->st.st_mtim);
-    char path[FULL_PATH_SIZE], link[sizeof "/proc/self/fd/-2147483648"];
-    mode_t mode = (mode_t)wanted->mode & ACCESSPERMS;
+    char path[FULL_PATH_SIZE];
+    struct file_rights rights;
     int fd;
 
-    if (!changes_owner && !changes_time && (at->st.st_mode & ACCESSPERMS) == mode) {
+    if (!changes_rights && !changes_time) {
         return;
     }
     fd = openat(at->parent, at->name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fd < 0) {
         return;
     }
-
-    /* fchmod and fchown refuse a descriptor with O_PATH, so the calls go through its link in /proc. */
     if (fstat(fd, &at->st) == 0 && is_programs_database(s, at, path)) {
-        snprintf(link, sizeof link, "/proc/self/fd/%d", fd);
-        (void)chmod(link, mode);
-        if (changes_owner) {
-            (void)!chown(link, (uid_t)wanted->uid, (gid_t)wanted->gid);
+        if (changes_rights) {
+            stored_rights_decode(wanted, &rights);
+            file_rights_set(fd, &rights);
         }
         if (changes_time && !lacks_commits(path)) {
-            file_time_set(link, (struct timespec){wanted->mtime_ns / NS_PER_S, wanted->mtime_ns % NS_PER_S});
+            file_time_set(FD_LINK(fd), (struct timespec){wanted->mtime_ns / NS_PER_S, wanted->mtime_ns % NS_PER_S});
         }
         ownership_follow(path);
     }
@@ -265,14 +285,17 @@ void database_status_apply_recent(struct sync *s)
     int64_t newest = has_table(s) ? sql_run(&s->store, "SELECT max(rowid) FROM database_status", "") : 0;
     sqlite3_stmt *row = NULL;
 
-    /* A changed status gets a new row. Its database may arrive a little later, so the row is applied for a while. */
+    /* A changed status gets a new row. Its database may arrive a little later, so the last rows are applied for a while. */
     if (newest != recent->newest) {
         recent->newest = newest;
         recent->until_ms = clock_ms() + RECENT_MS;
     }
     if (clock_ms() < recent->until_ms && list_has(s->stored.exclusions, DATA_MODE_LINE)) {
-        row = sql_query(
-            &s->store, "SELECT path FROM database_status ORDER BY rowid DESC LIMIT ?", "i", (int64_t)RECENT_ROWS);
+        row = sql_query(&s->store,
+            "SELECT path FROM database_status WHERE rowid > ? UNION "
+            "SELECT path FROM (SELECT path FROM database_status ORDER BY rowid DESC LIMIT ?)",
+            "ii", recent->applied, (int64_t)RECENT_ROWS);
+        recent->applied = newest;
     }
     for (; row != NULL; row = sql_next(&s->store, row)) {
         apply_to(s, sql_text(row, 0), "");

@@ -1,7 +1,7 @@
-/* database_status - with --data, a database has the same owner, mode and modification time on every machine, as a file does.
+/* database_status - with --data, a database has the same rights and modification time on every machine, as a file does.
  *
  * A member gives its copies the owner and mode of its first database, which may be root's while the program is another user. And a copy
- * that arrives whole gets the time of its arrival, although programs prune their backups by age. So the holder keeps all three in the
+ * that arrives whole gets the time of its arrival, although programs prune their backups by age. So the holder keeps both in the
  * store's table `database_status`, and the others apply them. It has the notes of vfs/util/plain_notes.h too. Version 0.5.0 ignores
  * that table, and 0.6.0 the notes.
  *
@@ -10,7 +10,7 @@
  *   - A time is stored with the version that it belongs to, and only once that is a minute old. A younger one costs no commit.
  *   - Owners are changed only under root, and no set-user-ID or set-group-ID bit is set.
  *
- * Failure case: the change is not allowed. The database stays as it is. */
+ * Failure case: the rights cannot be set in full. They are narrowed (vfs/util/file_rights.h). Another user's database stays as it is. */
 #ifndef DUST_TOOLS_FILE_REPLICATION_DATABASE_STATUS_H
 #define DUST_TOOLS_FILE_REPLICATION_DATABASE_STATUS_H
 

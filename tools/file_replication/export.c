@@ -14,6 +14,7 @@
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"
+#include "tools/file_replication/stored_rights.h"
 #include "vfs/util/tree.h"
 
 /* Opens a saved store, and clears what refers to its former cluster. With another id, no machine's manifest is taken to
@@ -47,21 +48,27 @@ static void replace_owner(struct sql *store, const struct stat *owner)
     static const char *const tables[] = {"entry", "database_status"};
     bool has_databases = sql_run(store, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "");
 
-    sql_script(store, "BEGIN; CREATE TEMP TABLE former AS SELECT uid, gid FROM entry WHERE mode != 0 AND "
-                      "instr(path, CAST('/' AS BLOB)) = 0");
+    sql_script(store,
+        "BEGIN; CREATE TEMP TABLE former AS SELECT uid, gid, 1 AS is_directory FROM entry WHERE mode != 0 AND "
+        "instr(path, CAST('/' AS BLOB)) = 0");
     if (has_databases) {
-        sql_script(store, "INSERT INTO former SELECT DISTINCT uid, gid FROM database_status");
+        sql_script(store, "INSERT INTO former SELECT DISTINCT uid, gid, 0 FROM database_status");
     }
     sql_script(store, "DELETE FROM former WHERE uid = 0 AND (SELECT max(uid) FROM former) != 0");
     sql_run(store, "DELETE FROM former WHERE ? IN (SELECT uid FROM former)", "i", (int64_t)owner->st_uid);
+
+    /* Only the application's own group is replaced: its directory's, or else the one that all its databases have. A file with
+     * another group was not meant for the new one. */
+    sql_script(store, "CREATE TEMP TABLE former_group AS SELECT gid FROM former "
+                      "WHERE is_directory OR (SELECT min(gid) = max(gid) FROM former)");
     for (size_t i = 0; i <= has_databases; i++) {
         char update[512];
 
         /* Root's group is the application's only on its own files. */
         snprintf(update, sizeof update,
             "UPDATE %s SET uid = CASE WHEN uid IN (SELECT uid FROM former) THEN %u ELSE uid END, "
-            "gid = CASE WHEN gid IN (SELECT gid FROM former) THEN %u ELSE gid END "
-            "WHERE mode != 0 AND (uid IN (SELECT uid FROM former) OR gid IN (SELECT nullif(gid, 0) FROM former))",
+            "gid = CASE WHEN gid IN (SELECT gid FROM former_group) THEN %u ELSE gid END "
+            "WHERE mode != 0 AND (uid IN (SELECT uid FROM former) OR gid IN (SELECT nullif(gid, 0) FROM former_group))",
             tables[i], (unsigned)owner->st_uid, (unsigned)owner->st_gid);
         sql_script(store, update);
     }
@@ -311,20 +318,21 @@ bool export_has_file(const char *store, const char *path)
     return has_file || e.code != DUST_OK;
 }
 
-/* Returns a row with the owner of the key, or else of its parent, to which it then shortens `key`. Only a store of
- * --data has the owners of databases (database_status.h). */
-static sqlite3_stmt *find_owner(struct sql *saved, char *key)
+/* Returns a row with the rights of the key, or else of its parent, to which it then shortens `key`. Only a store of
+ * --data has those of databases (database_status.h). */
+static sqlite3_stmt *find_rights(struct sql *saved, char *key, bool *are_own)
 {
-    static const char of_directory[] = "SELECT uid, gid FROM entry WHERE path = ? AND mode != 0";
+    static const char of_directory[] = "SELECT mode, uid, gid FROM entry WHERE path = ? AND mode != 0";
     char *slash = strrchr(key, '/');
     sqlite3_stmt *row = NULL;
 
     if (sql_run(saved, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "")) {
-        row = sql_query(saved, "SELECT uid, gid, mode FROM database_status WHERE path = ?", "k", key);
+        row = sql_query(saved, "SELECT mode, uid, gid FROM database_status WHERE path = ?", "k", key);
     }
     if (row == NULL) {
         row = sql_query(saved, of_directory, "k", key);
     }
+    *are_own = row != NULL && slash != NULL;
     if (row == NULL && slash != NULL) {
         *slash = '\0';
         row = sql_query(saved, of_directory, "k", key);
@@ -332,9 +340,10 @@ static sqlite3_stmt *find_owner(struct sql *saved, char *key)
     return row;
 }
 
-/* Reads from a saved store which user and group a path, or else its parent, belonged to. The mode is 0 unless it is a database's. */
-bool export_find_owner(const char *store, const char *path, struct stat *out)
+bool export_find_rights(const char *store, const char *path, struct file_rights *out)
 {
+    struct file_entry found = {.mode = 0};
+    bool are_own = false;
     struct sync_settings settings = {.lock = NULL};
     struct err e = {.code = DUST_OK};
     sqlite3_stmt *state, *row = NULL;
@@ -345,12 +354,13 @@ bool export_find_owner(const char *store, const char *path, struct stat *out)
     sql_open(&saved, store, SQLITE_OPEN_READONLY | SQLITE_OPEN_NOFOLLOW, "unix", &e);
     state = sql_query(&saved, "SELECT names FROM state", "");
     if (state != NULL && sync_key_of(&settings, sql_text(state, 0), path, key)) {
-        row = find_owner(&saved, key);
+        row = find_rights(&saved, key, &are_own);
     }
     if (row != NULL) {
-        out->st_uid = (uid_t)sqlite3_column_int64(row, 0);
-        out->st_gid = (gid_t)sqlite3_column_int64(row, 1);
-        out->st_mode = sqlite3_column_count(row) > 2 ? (mode_t)sqlite3_column_int64(row, 2) : 0;
+        stored_rights_from_row(row, &found);
+        stored_rights_decode(&found, out);
+        out->mode = are_own ? out->mode : 0;
+        file_entry_clear(&found);
     }
     sql_close(&saved);
     return row != NULL;

@@ -14,6 +14,7 @@
 #include <sys/stat.h>
 
 #include "vfs/util/err.h"
+#include "vfs/util/file_rights.h"
 
 /* Makes a saved store fit for a new cluster, in which the ids of members and the tokens begin again. Returns dust's codes. */
 int export_reset_store(const char *path, struct err *e);
@@ -29,8 +30,9 @@ int export_key(const char *store, const char *name, const char *key, const char 
 /* Has the saved store a file at this path? If it cannot be read, the answer is yes. */
 bool export_has_file(const char *store, const char *path);
 
-/* Finds the stored owner of this path, or else of its parent directory. Returns false if the store has neither. */
-bool export_find_owner(const char *store, const char *path, struct stat *out);
+/* Finds the stored rights of this path. For the top of a replicated directory, or if the store has only the path's parent, the mode is 0,
+ * and only the owner and the group count. Returns false if the store has neither. */
+bool export_find_rights(const char *store, const char *path, struct file_rights *out);
 
 /* Under root, puts the owner of `dir` in the place of the application's user in a saved store, because a user's number differs
  * between machines. A directory of root's changes nothing. Returns dust's codes. */

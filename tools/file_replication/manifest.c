@@ -6,6 +6,7 @@
 #include "tools/file_replication/crash_remains.h"
 #include "tools/file_replication/same_disk.h"
 #include "tools/file_replication/skipped.h"
+#include "tools/file_replication/store.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
@@ -26,6 +27,7 @@ static const char schema[] =
     "CREATE TABLE IF NOT EXISTS birth(name PRIMARY KEY, time);"
     "CREATE TABLE IF NOT EXISTS stop(seq, time);"
     "CREATE TABLE IF NOT EXISTS mount(path BLOB PRIMARY KEY);"
+    "CREATE TABLE IF NOT EXISTS upgraded(path BLOB PRIMARY KEY);"
     "CREATE TABLE IF NOT EXISTS former(" ENTRY_COLUMNS ", path, versions);"
     "CREATE INDEX IF NOT EXISTS by_inode ON record(inode);"
     "CREATE INDEX IF NOT EXISTS by_size ON record(size, substr(content, 1, 8));"
@@ -158,6 +160,40 @@ static void open_directory(struct sync *s, const char *name, bool is_given)
     same_disk_remember(s, name, path);
 }
 
+/* Forgets the fingerprint of a path that lacks its stored rights, so that the next scan or cut looks at it. The table
+ * `upgraded` tells write_out.c that the file may be right, and the store wrong. */
+static void check_rights(struct sync *s, const char *key, void *unused)
+{
+    struct file_entry stored = sync_store_get(s, key);
+    struct location at;
+
+    (void)unused;
+    if (stored.mode != 0 && paths_locate(s, key, &at)) {
+        if (at.st.st_mode != 0 && !file_entry_has_rights(&stored, &at)) {
+            sql_run(&s->manifest, "UPDATE record SET fingerprint = 0 WHERE path = ?", "k", key);
+            sql_run(&s->manifest, "REPLACE INTO upgraded VALUES(?)", "k", key);
+        }
+        close(at.parent);
+    }
+    if (sync_is_path_failure(s)) { /* the scan reports it */
+        s->error.code = DUST_OK;
+    }
+    file_entry_clear(&stored);
+}
+
+/* Releases before 0.9.0 neither stored nor set access control lists, and set groups only under root. */
+static void check_rights_after_upgrade(struct sync *s)
+{
+    if (sql_run(&s->manifest, "PRAGMA user_version", "") != 0) {
+        return;
+    }
+    for (const struct sync_directory *d = s->directories; d < s->directories + s->n_directories; d++) {
+        check_rights(s, d->key, NULL);
+        manifest_visit_below(s, d->key, check_rights, NULL);
+    }
+    sql_script(&s->manifest, "PRAGMA user_version = 1");
+}
+
 /* Opens the manifest, forgets what a crash or a reboot has made unreliable, and opens the replicated directories. */
 bool manifest_open(struct sync *s)
 {
@@ -186,6 +222,7 @@ bool manifest_open(struct sync *s)
     for (sqlite3_stmt *row = sql_query(&s->manifest, query, ""); row != NULL; row = sql_next(&s->manifest, row)) {
         open_directory(s, sql_text(row, 0), false);
     }
+    check_rights_after_upgrade(s);
     if (sync_ok(s)) {
         manifest_save(s);
     }
@@ -303,15 +340,38 @@ struct file_entry manifest_find_copy(struct sync *s, struct location *at)
     return e;
 }
 
+/* A directory's fingerprint has no ctime that would show a change of its access control lists, so its record has their hash mixed in.
+ * That is an even number, and 0 without lists. */
+static int64_t hash_of_lists(const struct location *at)
+{
+    struct file_entry status = {.mode = 0};
+    uint64_t hash = 0;
+
+    if (!S_ISDIR(at->st.st_mode) || at->name == NULL) {
+        return 0;
+    }
+    file_entry_set_status(&status, at);
+    for (const char *c = status.mode_text; c != NULL && *c != '\0'; c++) {
+        hash = (hash ^ (uint8_t)*c) * MIXER;
+    }
+    file_entry_clear(&status);
+    return (int64_t)(hash << 1);
+}
+
 bool manifest_has_fingerprint(struct sync *s, const struct location *at)
 {
-    return fingerprint_matches(
-        sql_run(&s->manifest, "SELECT fingerprint FROM record WHERE path = ? AND NOT is_gone", "k", at->key), &at->st);
+    int64_t recorded =
+        sql_run(&s->manifest, "SELECT fingerprint FROM record WHERE path = ? AND NOT is_gone", "k", at->key);
+
+    return fingerprint_matches(recorded ^ hash_of_lists(at), &at->st);
 }
 
 void manifest_put(
     struct sync *s, const struct location *at, const struct file_entry *e, int64_t fingerprint, bool is_dirty)
 {
+    if (fingerprint != FINGERPRINT_NONE) {
+        fingerprint ^= hash_of_lists(at);
+    }
     sql_run(&s->manifest,
         "REPLACE INTO record VALUES(?1, ?2, ?3, ?4, ?5 OR EXISTS(SELECT 1 FROM record WHERE path = ?1 AND is_dirty), 0,"
         " ?6, ?7, ?8, ?9, ?10, ?11)",

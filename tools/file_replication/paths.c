@@ -24,6 +24,24 @@
 #define DEPTH_MAX 100U
 #define CLAIM_BYTE 0x66696c65
 
+const char *paths_of_location(const struct location *at, char out[LOCATION_PATH_SIZE])
+{
+    snprintf(out, LOCATION_PATH_SIZE, "/proc/self/fd/%d/%s", at->parent, at->name);
+    return out;
+}
+
+void paths_read_rights(const struct location *at, struct file_rights *out)
+{
+    char path[LOCATION_PATH_SIZE];
+
+    if (S_ISLNK(at->st.st_mode)) {
+        *out = (struct file_rights){.uid = at->st.st_uid, .gid = at->st.st_gid, .mode = at->st.st_mode};
+        acl_from_mode(at->st.st_mode, &out->access);
+        return;
+    }
+    file_rights_read(paths_of_location(at, path), &at->st, out);
+}
+
 /* ---- the directories ---- */
 
 static void create_directories(char *path)

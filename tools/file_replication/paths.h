@@ -7,6 +7,7 @@
 
 #include "tools/file_replication/context.h"
 #include "vfs/util/database_parts.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/sync_names.h"
 
 #define MOUNTS "/proc/self/mounts"
@@ -19,6 +20,13 @@ struct location {
     int parent;
     struct stat st; /* st_mode is 0 if there is no such file */
 };
+
+#define LOCATION_PATH_SIZE (sizeof "/proc/self/fd/-2147483648/" + NAME_MAX)
+
+/* A path for the calls that take no directory's descriptor. It is valid while at->parent is open. */
+const char *paths_of_location(const struct location *at, char out[LOCATION_PATH_SIZE]);
+
+void paths_read_rights(const struct location *at, struct file_rights *out);
 
 /* Adds a directory at `path`, and creates it if it is missing. NULL: that has failed. */
 struct sync_directory *paths_open_directory(struct sync *s, const char *name, const char *path);

@@ -78,6 +78,12 @@ static sqlite3_stmt *start(struct sql *c, const char *text, const char *types, v
     for (int i = 0; stmt != NULL && types[i] != '\0'; i++) {
         if (types[i] == 'i') {
             check(c, sqlite3_bind_int64(stmt, i + 1, va_arg(values, int64_t)));
+        } else if (types[i] == 'n') {
+            int64_t number = va_arg(values, int64_t);
+            const char *instead = va_arg(values, const char *);
+
+            check(c, instead != NULL ? sqlite3_bind_text(stmt, i + 1, instead, -1, SQLITE_TRANSIENT)
+                                     : sqlite3_bind_int64(stmt, i + 1, number));
         } else if (types[i] == 't') {
             check(c, sqlite3_bind_text(stmt, i + 1, va_arg(values, const char *), -1, SQLITE_TRANSIENT));
         } else {

@@ -29,7 +29,8 @@ void sql_close(struct sql *c);
 bool sql_script(struct sql *c, const char *text);
 
 /* `text` is a literal. Each letter of `types` takes a parameter: i an int64_t, t a text or NULL, k a text that is bound as a blob,
- * and b a pointer and a size_t. Returns the statement at its first row, or NULL. It is reset after its last row, or by sql_end. */
+ * b a pointer and a size_t, and n an int64_t and a text that takes its place unless it is NULL.
+ * Returns the statement at its first row, or NULL. It is reset after its last row, or by sql_end. */
 sqlite3_stmt *sql_query(struct sql *c, const char *text, const char *types, ...);
 sqlite3_stmt *sql_next(struct sql *c, sqlite3_stmt *stmt);
 

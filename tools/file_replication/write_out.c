@@ -15,6 +15,7 @@
 #include "tools/file_replication/former_files.h"
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
+#include "tools/file_replication/stored_rights.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
@@ -27,32 +28,24 @@ static const struct file_entry nothing;
 
 /* ---- writing ---- */
 
-static mode_t permissions_of(const struct file_entry *e)
+static bool has_time(const struct stat *st, const struct file_entry *e)
 {
-    return (mode_t)e->mode & (S_ISDIR(e->mode) ? ACCESSPERMS | S_ISGID | S_ISVTX : ACCESSPERMS);
+    return !S_ISREG(e->mode) || nanoseconds_of(st->st_mtim) == e->mtime_ns;
 }
 
-static bool has_status(const struct stat *st, const struct file_entry *e)
-{
-    bool has_owner = geteuid() != 0 || (st->st_uid == e->uid && st->st_gid == e->gid);
-    bool has_mode = st->st_mode == e->mode || (st->st_mode & ALLPERMS) == permissions_of(e);
-
-    return has_owner && has_mode && (!S_ISREG(e->mode) || nanoseconds_of(st->st_mtim) == e->mtime_ns);
-}
-
-/* Gives an open file the entry's mode, time and owner. A failure to set the owner is ignored, because root in a
- * container may be unable to give a file away. */
+/* Gives an open file the entry's time and rights. The time comes first, because the file may get another owner. */
 bool write_out_status(int fd, const struct file_entry *e)
 {
     int64_t fraction = (e->mtime_ns % NS_PER_S + NS_PER_S) % NS_PER_S;
     const struct timespec times[] = {
         {.tv_nsec = UTIME_OMIT}, {e->mtime_ns / NS_PER_S - (e->mtime_ns % NS_PER_S < 0), fraction}};
-    bool is_set = fchmod(fd, permissions_of(e)) == 0 && (!S_ISREG(e->mode) || futimens(fd, times) == 0);
+    struct file_rights rights;
 
-    if (is_set && geteuid() == 0) {
-        (void)!fchown(fd, (uid_t)e->uid, (gid_t)e->gid);
+    if (S_ISREG(e->mode) && futimens(fd, times) != 0) {
+        return false;
     }
-    return is_set;
+    stored_rights_decode(e, &rights);
+    return file_rights_set(fd, &rights);
 }
 
 /* Changes an open file from the content `present` to `wanted`, sets its status, and closes it. It skips the blocks that
@@ -189,7 +182,11 @@ static bool change_in_place(
     if (!S_ISREG(at->st.st_mode) || !S_ISREG(wanted->mode)) {
         return false;
     }
-    if (!(present->size >= IN_PLACE_BYTES && shares_a_block(wanted, present)) && !is_mount(at)) {
+
+    /* With new rights, the new content must not be there under the old ones, nor the other way round. */
+    if (!(present->size >= IN_PLACE_BYTES && shares_a_block(wanted, present) &&
+            stored_rights_are_equal(wanted, present)) &&
+        !is_mount(at)) {
         return false;
     }
     fd = open_own(at, O_WRONLY);
@@ -514,6 +511,28 @@ static struct file_entry recognise_after_crash(
     return crash_remains_is_outdated(s, at) ? file_entry_read(s, at, NULL) : present;
 }
 
+/* Returns whether the file has a list that a release before 0.9.0 has stored as its mode alone. To remove the list would give the
+ * mask's rights to the group. */
+static bool has_unstored_list(struct sync *s, const struct location *at, const struct file_entry *wanted)
+{
+    struct file_entry local = {.mode = 0};
+    struct file_record known;
+    bool is_unstored;
+
+    if (wanted->mode_text != NULL || at->st.st_mode != wanted->mode || at->st.st_gid != wanted->gid) {
+        return false;
+    }
+    if (!sql_run(&s->manifest, "SELECT 1 FROM upgraded WHERE path = ?", "k", at->key)) {
+        return false;
+    }
+    known = manifest_get(s, at->key);
+    file_entry_set_status(&local, at);
+    is_unstored = stored_rights_are_equal(&known.entry, wanted) && local.mode_text != NULL;
+    file_entry_clear(&known.entry);
+    file_entry_clear(&local);
+    return is_unstored;
+}
+
 /* Makes a located path what the store says, unless a local file is to stay, and updates its record. */
 static void write_out_at(struct sync *s, struct write_out *w, struct location *at, const struct file_entry *wanted)
 {
@@ -521,8 +540,13 @@ static void write_out_at(struct sync *s, struct write_out *w, struct location *a
     bool is_foreign = at->st.st_mode != 0 && present.mode == 0;
     bool has_content = wanted->mode != 0 && file_entry_has_same_content(&present, wanted);
     bool stays = is_foreign && (w->keeps_local || (wanted->mode == 0 && !is_replicated_type(at->st.st_mode)));
+    bool is_current = has_content && has_time(&at->st, wanted);
 
-    if (sync_ok(s) && !(has_content && has_status(&at->st, wanted)) && !stays) {
+    if (is_current && !file_entry_has_rights(wanted, at)) {
+        is_current = false;
+        stays = has_unstored_list(s, at, wanted);
+    }
+    if (sync_ok(s) && !is_current && !stays) {
         change_in_any_parent(s, w, at, wanted, &present);
         paths_look(s, at);
     }

@@ -4,6 +4,7 @@
  *   - A file is replaced or deleted only if its content is what the manifest or the store has, or if it is dust's own
  *     copy from before a crash (crash_remains.h). Any other is set aside.
  *   - A file gets its name when it is whole. Only a large one that dust knows, or a mounted one, is changed in place.
+ *   - A new file or directory is private until it has its rights. Those that cannot be set are narrowed (vfs/util/file_rights.h).
  *   - No set-user-ID or set-group-ID file is made, and a file with several names keeps its owner and mode.
  *
  * Failure cases
@@ -31,7 +32,7 @@ void write_out_entry(struct sync *s, struct write_out *w, const char *key, const
 /* Writes the stored file out and sets it aside, unless the one at its path has that content. */
 void write_out_copy_aside(struct sync *s, struct write_out *w, const char *key, const struct file_entry *stored);
 
-/* Gives an open file the entry's mode, time and owner. */
+/* Gives an open file the entry's time and rights. */
 bool write_out_status(int fd, const struct file_entry *e);
 
 #endif

@@ -8,6 +8,8 @@
 #include "tools/dust/query.h"
 #include "tools/pause/reopen.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/ownership.h"
 #include "vfs/util/plain_notes.h"
 
@@ -132,8 +134,7 @@ static int replace_content(struct paused_directory *p, const char *path, int fd)
             resume_request_tell(&p->request, "The database %s has changed.", path);
             error = content_commit(&database, fd, &st, NULL);
         }
-        (void)!lchown(path, st.st_uid, st.st_gid);
-        (void)!fchmodat(AT_FDCWD, path, (st.st_mode & 0777) | 0600, AT_SYMLINK_NOFOLLOW);
+        file_rights_copy(FD_LINK(fd), path, S_IRUSR | S_IWUSR);
         ownership_follow(path);
     } else if (error == 0) {
         error = errno;

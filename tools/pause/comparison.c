@@ -14,6 +14,7 @@
 #include "vfs/disk/checkpoint.h"
 #include "vfs/format/mark.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/tree.h"
 
 #define OR_USE_CLUSTER "To go on with the data from before the pause instead, add `--use cluster`"
@@ -99,8 +100,8 @@ static int copy_part(struct paused_directory *p, const struct paused_database *d
     }
     rv = file_copy(path, STAGED_PATH(p, d, ".new"), staged, &p->e);
 
-    /* The copy of another user's file gets an ACL for that user, whose mask would pass for the group's rights. */
-    (void)!fchmodat(AT_FDCWD, staged, (st.st_mode & 0777) | 0600, AT_SYMLINK_NOFOLLOW);
+    /* file_copy names another user's owner and group in a list, which the database must not get. */
+    file_rights_copy(path, staged, S_IRUSR | S_IWUSR);
     return rv;
 }
 

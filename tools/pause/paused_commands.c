@@ -22,6 +22,7 @@
 #include "tools/pause/left_databases.h"
 #include "tools/pause/paused_directory.h"
 #include "tools/pause/reopen.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 
@@ -93,8 +94,11 @@ static enum tree_step copy_entry(void *copy, const char *path, enum tree_kind ki
         complain(EXIT_FAILED, "cannot copy %s: %s. %s is incomplete", path, strerror(errno), c->to);
         return TREE_STOP;
     }
-    (void)!lchown(to, st.st_uid, st.st_gid);
-    (void)!fchmodat(AT_FDCWD, to, st.st_mode & ALLPERMS, AT_SYMLINK_NOFOLLOW);
+    if (kind == TREE_LINK) {
+        (void)!lchown(to, st.st_uid, st.st_gid);
+    } else {
+        file_rights_copy(path, to, 0);
+    }
     (void)utimensat(AT_FDCWD, to, (struct timespec[]){st.st_atim, st.st_mtim}, AT_SYMLINK_NOFOLLOW);
     return TREE_ENTER;
 }
@@ -152,7 +156,7 @@ static int copy_directory(const char *directory, const char *given)
     if (rename(c.to, dest) != 0 || folder_flush_parent(dest, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "cannot rename %s, which is complete, to %s: %s", c.to, dest, strerror(errno));
     }
-    saved_owners_copy(directory, destination_real_path(dest, first));
+    saved_owners_copy(directory, destination_real_path(dest, first), SAVED_FOR_WRITERS);
     print_line("%s: %d database%s, and the other files", dest, c.n_databases, c.n_databases == 1 ? "" : "s");
     return EXIT_OK;
 }
@@ -166,7 +170,7 @@ static int back_up(const char *directory, const char *path, const char *dest)
     }
     rv = copy_database(path, dest);
     if (rv == EXIT_OK) {
-        saved_owners_copy(path, destination_real_path(dest, (char[REAL_PATH_SIZE]){0}));
+        saved_owners_copy(path, destination_real_path(dest, (char[REAL_PATH_SIZE]){0}), SAVED_FOR_WRITERS);
         log_warning("this copy lacks the other files. Back up the member's directory");
     }
     return rv;

@@ -135,7 +135,7 @@ int resume_listen(const char *directory)
      * followed. */
     made = openat(parent, SOCKET_NAME, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     if (fstat(made, &st) == 0 && S_ISSOCK(st.st_mode) && st.st_nlink == 1) {
-        acl_read("", DEFFILEMODE, &for_all);
+        acl_from_mode(DEFFILEMODE, &for_all);
         acl_write(FD_LINK(made), &for_all);
     }
     fd_close(made);

@@ -296,7 +296,7 @@ static int64_t open_to_overwrite(
     }
     view_table_forget(list, path);
     rules = rules_for(list, c);
-    error = overwrite_open(&rules, path, flags, mode & 0777 & ~caller_umask(c), &fd);
+    error = overwrite_open(&rules, path, flags, mode & 0777 & ownership_limit_new_file(path, caller_umask(c)), &fd);
     if (error != 0) {
         return error == FILES_PASS ? ANSWER_PASS : -error;
     }

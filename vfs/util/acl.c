@@ -4,14 +4,17 @@
 
 #include <endian.h>
 #include <errno.h>
+#include <stddef.h>
 #include <stdint.h>
+#include <string.h>
 #include <sys/stat.h>
 #include <sys/xattr.h>
 
-#define ATTRIBUTE "system.posix_acl_access"
 #define VERSION 2u
-#define NO_ID UINT32_MAX
 #define ALL_RIGHTS 7u
+
+static const char *const attributes[] = {
+    [ACL_OF_ACCESS] = "system.posix_acl_access", [ACL_FOR_NEW_FILES] = "system.posix_acl_default"};
 
 struct stored_entry {
     uint16_t tag, rights;
@@ -22,6 +25,11 @@ struct stored {
     uint32_t version;
     struct stored_entry entries[ACL_ENTRIES_MAX + 3];
 };
+
+static size_t stored_size(unsigned n_entries)
+{
+    return offsetof(struct stored, entries) + n_entries * sizeof(struct stored_entry);
+}
 
 /* Adds an entry in its place, or replaces the one with the same tag and id. */
 static void put(struct acl *acl, enum acl_tag tag, unsigned id, unsigned rights)
@@ -40,14 +48,27 @@ static void put(struct acl *acl, enum acl_tag tag, unsigned id, unsigned rights)
     entries[at] = (struct acl_entry){.tag = tag, .rights = rights, .id = id};
 }
 
+/* The rights that all entries with this tag share. Without such an entry, that is all rights. */
 static unsigned rights_of(const struct acl *acl, enum acl_tag tag)
+{
+    unsigned rights = ALL_RIGHTS;
+
+    for (unsigned i = 0; i < acl->n; i++) {
+        if (acl->entries[i].tag == tag) {
+            rights &= acl->entries[i].rights;
+        }
+    }
+    return rights;
+}
+
+static bool has_tag(const struct acl *acl, enum acl_tag tag)
 {
     for (unsigned i = 0; i < acl->n; i++) {
         if (acl->entries[i].tag == tag) {
-            return acl->entries[i].rights;
+            return true;
         }
     }
-    return 0;
+    return false;
 }
 
 static bool is_masked(enum acl_tag tag)
@@ -55,79 +76,165 @@ static bool is_masked(enum acl_tag tag)
     return tag == ACL_TAG_NAMED_USER || tag == ACL_TAG_GROUP || tag == ACL_TAG_NAMED_GROUP;
 }
 
-/* Reads a file's permissions as a list of effective rights: the three entries of its mode, and any that its access
- * control list adds. */
-bool acl_read(const char *path, mode_t mode, struct acl *out)
+/* ---- the two forms ---- */
+
+void acl_from_mode(mode_t mode, struct acl *out)
 {
-    unsigned mask = (mode >> 3) & ALL_RIGHTS; /* with a list, the mode's group bits are its mask */
-    struct stored stored;
-    ssize_t size = lgetxattr(path, ATTRIBUTE, &stored, sizeof stored - 3 * sizeof stored.entries[0]);
-
     out->n = 0;
-    put(out, ACL_TAG_OWNER, NO_ID, (mode >> 6) & ALL_RIGHTS);
-    put(out, ACL_TAG_GROUP, NO_ID, mask);
-    put(out, ACL_TAG_OTHER, NO_ID, mode & ALL_RIGHTS);
+    put(out, ACL_TAG_OWNER, ACL_NO_ID, (mode >> 6) & ALL_RIGHTS);
+    put(out, ACL_TAG_GROUP, ACL_NO_ID, (mode >> 3) & ALL_RIGHTS);
+    put(out, ACL_TAG_OTHER, ACL_NO_ID, mode & ALL_RIGHTS);
+}
 
-    /* Without a list, the mode says everything. ERANGE means a list that is too long to be read. */
-    if (size < (ssize_t)sizeof stored.version) {
-        return size >= 0 || errno != ERANGE;
-    }
-    for (size_t i = 0; i < ((size_t)size - sizeof stored.version) / sizeof stored.entries[0]; i++) {
-        enum acl_tag tag = le16toh(stored.entries[i].tag);
+void acl_apply_mask(struct acl *acl)
+{
+    unsigned mask = rights_of(acl, ACL_TAG_MASK), n = 0;
 
-        if (is_masked(tag) && (tag == ACL_TAG_GROUP || out->n < ACL_ENTRIES_MAX)) {
-            put(out, tag, tag == ACL_TAG_GROUP ? NO_ID : le32toh(stored.entries[i].id),
-                le16toh(stored.entries[i].rights) & mask);
+    for (unsigned i = 0; i < acl->n; i++) {
+        struct acl_entry entry = acl->entries[i];
+
+        if (is_masked(entry.tag)) {
+            entry.rights &= mask;
+        }
+        if (entry.tag != ACL_TAG_MASK) {
+            acl->entries[n++] = entry;
         }
     }
-    return true;
+    acl->n = n;
+}
+
+void acl_add_mask(struct acl *acl)
+{
+    unsigned mask = 0;
+
+    if (acl_is_mode(acl) || has_tag(acl, ACL_TAG_MASK)) {
+        return;
+    }
+    for (unsigned i = 0; i < acl->n; i++) {
+        mask |= is_masked(acl->entries[i].tag) ? acl->entries[i].rights : 0;
+    }
+
+    /* Linux ignores a list whose mask is empty, and would treat those whom the list denies as others. */
+    put(acl, ACL_TAG_MASK, ACL_NO_ID, mask != 0 ? mask : rights_of(acl, ACL_TAG_OTHER));
+}
+
+/* ---- reading and writing ---- */
+
+void acl_load(const char *path, enum acl_kind kind, mode_t mode, struct acl *out)
+{
+    struct stored stored;
+    ssize_t size = getxattr(path, attributes[kind], &stored, stored_size(ACL_ENTRIES_MAX));
+
+    out->n = 0;
+    if (size < 0 && errno != ENODATA && errno != EOPNOTSUPP) {
+        acl_from_mode(mode & S_IRWXU, out);
+        return;
+    }
+    for (; (ssize_t)stored_size(out->n + 1) <= size; out->n++) {
+        const struct stored_entry *entry = &stored.entries[out->n];
+
+        out->entries[out->n] =
+            (struct acl_entry){.tag = le16toh(entry->tag), .rights = le16toh(entry->rights), .id = le32toh(entry->id)};
+    }
+    if (out->n == 0 && kind == ACL_OF_ACCESS) {
+        acl_from_mode(mode, out);
+    }
+}
+
+bool acl_store(const char *path, enum acl_kind kind, const struct acl *acl)
+{
+    struct stored stored = {.version = htole32(VERSION)};
+
+    for (unsigned i = 0; i < acl->n; i++) {
+        stored.entries[i] = (struct stored_entry){.tag = htole16((uint16_t)acl->entries[i].tag),
+            .rights = htole16((uint16_t)acl->entries[i].rights),
+            .id = htole32(acl->entries[i].id)};
+    }
+    return setxattr(path, attributes[kind], &stored, stored_size(acl->n), 0) == 0;
+}
+
+void acl_read(const char *path, mode_t mode, struct acl *out)
+{
+    acl_load(path, ACL_OF_ACCESS, mode, out);
+    acl_apply_mask(out);
+}
+
+bool acl_write(const char *path, const struct acl *acl)
+{
+    mode_t narrowest = acl_narrowest_mode(acl);
+    struct acl whole = *acl;
+
+    acl_add_mask(&whole);
+    if (acl_store(path, ACL_OF_ACCESS, &whole)) {
+        return true;
+    }
+
+    /* A list of three entries sets the mode and removes the file's list in one step. chmod would put that list into effect. */
+    acl_from_mode(narrowest, &whole);
+    if (acl_store(path, ACL_OF_ACCESS, &whole)) {
+        return true;
+    }
+    return chmod(path, acl_exists(path) ? narrowest & S_IRWXU : narrowest) == 0;
 }
 
 mode_t acl_limit_new_file(const char *directory, mode_t mask)
 {
-    struct stored stored;
-    ssize_t size = getxattr(directory, "system.posix_acl_default", &stored, sizeof stored);
-    unsigned rights[ACL_TAG_OTHER + 1] = {0};
+    struct acl acl;
+    enum acl_tag group;
 
-    if (size < (ssize_t)sizeof stored.version) {
-        return size < 0 && errno == ERANGE ? S_IRWXU : ~mask;
+    acl_load(directory, ACL_FOR_NEW_FILES, S_IRWXU, &acl);
+    if (acl.n == 0) {
+        return ~mask;
     }
-
-    /* The mask comes after the group, and stands in its place in a mode. */
-    for (size_t i = 0; i < ((size_t)size - sizeof stored.version) / sizeof stored.entries[0]; i++) {
-        unsigned tag = le16toh(stored.entries[i].tag);
-
-        rights[tag == ACL_TAG_MASK ? ACL_TAG_GROUP : tag % (ACL_TAG_OTHER + 1)] = le16toh(stored.entries[i].rights);
-    }
-    return rights[ACL_TAG_OWNER] << 6 | rights[ACL_TAG_GROUP] << 3 | rights[ACL_TAG_OTHER];
+    group = has_tag(&acl, ACL_TAG_MASK) ? ACL_TAG_MASK : ACL_TAG_GROUP;
+    return rights_of(&acl, ACL_TAG_OWNER) << 6 | rights_of(&acl, group) << 3 | rights_of(&acl, ACL_TAG_OTHER);
 }
 
-void acl_copy(const char *from, int fd)
+bool acl_exists(const char *path)
 {
-    struct stored stored;
-    ssize_t size = lgetxattr(from, ATTRIBUTE, &stored, sizeof stored);
-
-    if (size > 0) {
-        (void)fsetxattr(fd, ATTRIBUTE, &stored, (size_t)size, 0);
-    }
+    return getxattr(path, attributes[ACL_OF_ACCESS], NULL, 0) > 0;
 }
+
+/* ---- comparing and narrowing ---- */
 
 bool acl_is_mode(const struct acl *acl)
 {
     return acl->n == 3;
 }
 
+bool acl_is_equal(const struct acl *a, const struct acl *b)
+{
+    return a->n == b->n && memcmp(a->entries, b->entries, a->n * sizeof a->entries[0]) == 0;
+}
+
 mode_t acl_narrowest_mode(const struct acl *acl)
 {
-    unsigned named = ALL_RIGHTS; /* a named user or group may have fewer rights than the class that it falls into */
+    unsigned mask = rights_of(acl, ACL_TAG_MASK);
+    unsigned group = rights_of(acl, ACL_TAG_GROUP) & mask, other = rights_of(acl, ACL_TAG_OTHER);
 
-    for (unsigned i = 0; i < acl->n; i++) {
-        if (acl->entries[i].tag == ACL_TAG_NAMED_USER || acl->entries[i].tag == ACL_TAG_NAMED_GROUP) {
-            named &= acl->entries[i].rights;
-        }
+    /* A named user or group may have fewer rights than the class that it falls into. */
+    if (has_tag(acl, ACL_TAG_NAMED_USER) || has_tag(acl, ACL_TAG_NAMED_GROUP)) {
+        unsigned named = rights_of(acl, ACL_TAG_NAMED_USER) & rights_of(acl, ACL_TAG_NAMED_GROUP) & mask;
+
+        group &= named;
+        other &= named;
     }
-    return rights_of(acl, ACL_TAG_OWNER) << 6 | (rights_of(acl, ACL_TAG_GROUP) & named) << 3 |
-           (rights_of(acl, ACL_TAG_OTHER) & named);
+    return rights_of(acl, ACL_TAG_OWNER) << 6 | group << 3 | other;
+}
+
+/* What the file's group may have if it is not the one that the list was meant for. Its users may be in any other group too. */
+static unsigned rights_of_any_group(const struct acl *acl)
+{
+    return rights_of(acl, ACL_TAG_GROUP) & rights_of(acl, ACL_TAG_NAMED_GROUP) & rights_of(acl, ACL_TAG_OTHER);
+}
+
+void acl_narrow_group(struct acl *acl)
+{
+    /* The users of the intended group now count as others. */
+    unsigned other = rights_of(acl, ACL_TAG_OTHER) & rights_of(acl, ACL_TAG_GROUP) & rights_of(acl, ACL_TAG_MASK);
+
+    put(acl, ACL_TAG_GROUP, ACL_NO_ID, rights_of_any_group(acl));
+    put(acl, ACL_TAG_OTHER, ACL_NO_ID, other);
 }
 
 void acl_name_owner(struct acl *acl, uid_t uid)
@@ -137,34 +244,6 @@ void acl_name_owner(struct acl *acl, uid_t uid)
 
 void acl_name_group(struct acl *acl, gid_t gid)
 {
-    unsigned group = rights_of(acl, ACL_TAG_GROUP);
-
-    put(acl, ACL_TAG_NAMED_GROUP, gid, group);
-    put(acl, ACL_TAG_GROUP, NO_ID, group & rights_of(acl, ACL_TAG_OTHER));
-}
-
-/* Stores a list as the file's permissions. If that fails, it sets the closest mode that gives nobody more. */
-void acl_write(const char *path, const struct acl *acl)
-{
-    struct stored stored = {.version = htole32(VERSION)};
-    struct acl whole = *acl;
-    unsigned mask = 0;
-
-    /* The kernel needs a mask with named entries. The rights are the effective ones already, so the mask has to allow
-     * them all. */
-    for (unsigned i = 0; i < acl->n; i++) {
-        mask |= is_masked(acl->entries[i].tag) ? acl->entries[i].rights : 0;
-    }
-    if (!acl_is_mode(acl)) {
-        put(&whole, ACL_TAG_MASK, NO_ID, mask);
-    }
-    for (unsigned i = 0; i < whole.n; i++) {
-        stored.entries[i] = (struct stored_entry){.tag = htole16((uint16_t)whole.entries[i].tag),
-            .rights = htole16((uint16_t)whole.entries[i].rights),
-            .id = htole32(whole.entries[i].id)};
-    }
-    /* A list of three entries sets the mode, and removes a list that the file inherited from its directory. */
-    if (setxattr(path, ATTRIBUTE, &stored, sizeof stored.version + whole.n * sizeof stored.entries[0], 0) != 0) {
-        (void)chmod(path, acl_narrowest_mode(acl));
-    }
+    put(acl, ACL_TAG_NAMED_GROUP, gid, rights_of(acl, ACL_TAG_GROUP));
+    put(acl, ACL_TAG_GROUP, ACL_NO_ID, rights_of_any_group(acl));
 }

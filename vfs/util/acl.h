@@ -1,6 +1,7 @@
 /* acl - a file's permissions as a POSIX access control list (acl(5)). A plain mode is a list of three entries.
  *
- * The entries hold effective rights: the mask is applied when a list is read, and computed when it is written. */
+ * A list has one of two forms. A *stored* list is as the kernel has it, with its mask. An *effective* list has no mask, and its entries
+ * hold the rights that the mask leaves. Functions take either form unless they name one. */
 #ifndef DUST_VFS_ACL_H
 #define DUST_VFS_ACL_H
 
@@ -8,6 +9,7 @@
 #include <sys/types.h>
 
 #define ACL_ENTRIES_MAX 64u
+#define ACL_NO_ID 0xffffffffu
 
 /* The kernel's numbers, in the order in which it wants the entries. */
 enum acl_tag {
@@ -19,10 +21,15 @@ enum acl_tag {
     ACL_TAG_OTHER = 32
 };
 
+enum acl_kind {
+    ACL_OF_ACCESS,
+    ACL_FOR_NEW_FILES /* a directory's default list */
+};
+
 struct acl_entry {
     enum acl_tag tag;
     unsigned rights; /* R_OK, W_OK and X_OK */
-    unsigned id;     /* of a named user or group */
+    unsigned id;     /* of a named user or group; otherwise ACL_NO_ID */
 };
 
 struct acl {
@@ -30,29 +37,47 @@ struct acl {
     struct acl_entry entries[ACL_ENTRIES_MAX + 3]; /* with room for a named owner, a named group and the mask */
 };
 
-/* Reads the permissions of the file at `path`, whose mode is `mode`. Returns false if they cannot be told. */
-bool acl_read(const char *path, mode_t mode, struct acl *out);
+void acl_from_mode(mode_t mode, struct acl *out);
+
+/* Reads a stored list of the file at `path`, whose mode is `mode`. A missing default list has no entries. A list that is too long, or
+ * cannot be read, counts as one that admits only the owner. */
+void acl_load(const char *path, enum acl_kind kind, mode_t mode, struct acl *out);
+
+/* Writes a stored list. A default list without entries is removed. Returns false with errno. */
+bool acl_store(const char *path, enum acl_kind kind, const struct acl *acl);
+
+/* Reads the effective list of the file at `path`, whose mode is `mode`. */
+void acl_read(const char *path, mode_t mode, struct acl *out);
+
+/* Sets the file's permissions. If the file cannot have the list, it gets acl_narrowest_mode, and its special bits are cleared if it can have
+ * no list at all. Returns false with errno. */
+bool acl_write(const char *path, const struct acl *acl);
+
+/* Turn a list into the effective form, and into the stored one. */
+void acl_apply_mask(struct acl *acl);
+void acl_add_mask(struct acl *acl);
 
 /* The rights that a new file in this directory can have. A default list takes the place of the umask. */
 mode_t acl_limit_new_file(const char *directory, mode_t mask);
 
-/* Gives an open file the list of another as it is stored, if that has one. */
-void acl_copy(const char *from, int fd);
+/* Does the file have a list that says more than its mode? */
+bool acl_exists(const char *path);
 
 /* Can a mode alone express the list? */
 bool acl_is_mode(const struct acl *acl);
 
+bool acl_is_equal(const struct acl *a, const struct acl *b);
+
 /* The mode that comes closest to the list without giving anyone more. */
 mode_t acl_narrowest_mode(const struct acl *acl);
 
-/* For a file that has another owner than the list was meant for: gives the owner's rights to `uid` too. */
+/* For a file that has another group than the list was meant for. Nobody gets more, whichever of the two groups he is in. */
+void acl_narrow_group(struct acl *acl);
+
+/* For a file that has another owner than this effective list was meant for: gives the owner's rights to `uid` too. */
 void acl_name_owner(struct acl *acl, uid_t uid);
 
-/* For a file that has another group: moves the group's rights to `gid`, and treats the file's group as everyone else.
- */
+/* For a file that has another group than this effective list was meant for: moves the group's rights to `gid`. */
 void acl_name_group(struct acl *acl, gid_t gid);
-
-/* Sets the file's permissions if it may. Without lists in the file system, it sets acl_narrowest_mode. */
-void acl_write(const char *path, const struct acl *acl);
 
 #endif

@@ -14,6 +14,7 @@
 #include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/feed_files.h"
+#include "vfs/util/file_rights.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/placeholder.h"
@@ -40,7 +41,8 @@ static bool read_model(const char *db_path, struct model *m)
     if (lstat(file, &m->st) != 0 || !S_ISREG(m->st.st_mode)) {
         return false;
     }
-    return acl_read(file, m->st.st_mode, &m->acl);
+    acl_read(file, m->st.st_mode, &m->acl);
+    return true;
 }
 
 static enum kind kind_of(const struct model *m, const char *name, mode_t mode)
@@ -83,7 +85,7 @@ static void wanted_acl(const struct model *m, enum kind kind, struct acl *out)
     }
 }
 
-static bool is_up_to_date(const struct model *m, const char *name, const struct stat *st)
+static bool has_wanted_status(const struct model *m, const char *name, const struct stat *st)
 {
     struct acl wanted;
 
@@ -92,12 +94,31 @@ static bool is_up_to_date(const struct model *m, const char *name, const struct 
            (st->st_mode & ACCESSPERMS) == acl_narrowest_mode(&wanted);
 }
 
+/* The group's bits may be the mask of a list that the database no longer has. Without them, a list has no effect. */
+static bool may_have_list(const struct stat *st)
+{
+    return (st->st_mode & S_IRWXG) != 0;
+}
+
+/* Sets the rights of a file that has the owner and the group in `st`. If they are not the model's, the list names those instead. */
+static void write_rights(const struct model *m, const char *name, int fd, const struct stat *st)
+{
+    struct acl wanted;
+
+    wanted_acl(m, kind_of(m, name, st->st_mode), &wanted);
+    if (st->st_uid != m->st.st_uid) {
+        acl_name_owner(&wanted, m->st.st_uid);
+    }
+    if (st->st_gid != m->st.st_gid) {
+        acl_name_group(&wanted, m->st.st_gid);
+    }
+    acl_write(FD_LINK(fd), &wanted);
+}
+
 /* Gives a file the owner, group and rights that follow from the model. It takes a descriptor, which may be O_PATH, so
  * that the file that was examined is the one that is changed. */
 static void update_open_file(const struct model *m, const char *name, int fd)
 {
-    const char *path = FD_LINK(fd);
-    struct acl wanted;
     struct stat st;
 
     /* A link may lead to a file elsewhere, which root must not give away. */
@@ -107,19 +128,13 @@ static void update_open_file(const struct model *m, const char *name, int fd)
     if (st.st_uid != m->st.st_uid && geteuid() == 0 && fchownat(fd, "", m->st.st_uid, (gid_t)-1, AT_EMPTY_PATH) == 0) {
         st.st_uid = m->st.st_uid;
     }
+
+    /* The rights come before the group, which must not get those of the former group for a moment. */
+    write_rights(m, name, fd, &st);
     if (st.st_gid != m->st.st_gid && fchownat(fd, "", (uid_t)-1, m->st.st_gid, AT_EMPTY_PATH) == 0) {
         st.st_gid = m->st.st_gid;
+        write_rights(m, name, fd, &st);
     }
-
-    /* An owner or a group that could not be set is named in the access control list instead. */
-    wanted_acl(m, kind_of(m, name, st.st_mode), &wanted);
-    if (st.st_uid != m->st.st_uid) {
-        acl_name_owner(&wanted, m->st.st_uid);
-    }
-    if (st.st_gid != m->st.st_gid) {
-        acl_name_group(&wanted, m->st.st_gid);
-    }
-    acl_write(path, &wanted);
 }
 
 /* Brings one file up to date, unless it belongs to another user or is the database itself. `name` is relative to `dir`,
@@ -127,17 +142,22 @@ static void update_open_file(const struct model *m, const char *name, int fd)
 static void update(const struct model *m, int dir, const char *name, const char *base)
 {
     struct stat st;
+    bool has_status;
     int fd;
 
-    if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) != 0 || is_up_to_date(m, base, &st) ||
-        (geteuid() != 0 && st.st_uid != geteuid()) || (st.st_dev == m->st.st_dev && st.st_ino == m->st.st_ino)) {
+    if (fstatat(dir, name, &st, AT_SYMLINK_NOFOLLOW) != 0 || (geteuid() != 0 && st.st_uid != geteuid()) ||
+        (st.st_dev == m->st.st_dev && st.st_ino == m->st.st_ino)) {
+        return;
+    }
+    has_status = has_wanted_status(m, base, &st);
+    if (has_status && !may_have_list(&st)) {
         return;
     }
     fd = openat(dir, name, O_PATH | O_NOFOLLOW | O_CLOEXEC);
-    if (fd >= 0) {
+    if (fd >= 0 && (!has_status || acl_exists(FD_LINK(fd)))) {
         update_open_file(m, base, fd);
-        close(fd);
     }
+    fd_close(fd);
 }
 
 /* Brings the entries of a directory up to date. Returns the directory, still open, or NULL. */
@@ -231,8 +251,10 @@ void ownership_copy_exactly(const char *from, int fd)
     ownership_copy(from, fd);
     if (lstat(from, &original) == 0 && fstat(fd, &copy) == 0 && copy.st_uid == original.st_uid &&
         copy.st_gid == original.st_gid) {
-        acl_copy(from, fd);
-        (void)fchmod(fd, original.st_mode & ACCESSPERMS);
+        OFF_STACK(struct file_rights, rights, 1);
+
+        file_rights_read(from, &original, rights);
+        file_rights_set(fd, rights);
     }
 }
 
@@ -264,7 +286,7 @@ static uint64_t fingerprint(const struct model *m, const struct stat *dir)
         hash = mix(mix(mix(mix(hash, both[i]->st_ino), both[i]->st_uid), both[i]->st_gid), both[i]->st_mode);
     }
     for (unsigned i = 0; i < m->acl.n; i++) {
-        hash = mix(mix(hash, m->acl.entries[i].id), m->acl.entries[i].rights);
+        hash = mix(mix(mix(hash, m->acl.entries[i].tag), m->acl.entries[i].id), m->acl.entries[i].rights);
     }
     return hash;
 }
@@ -313,7 +335,8 @@ void ownership_follow_directory(const char *db_path)
     struct model m;
     struct stat st;
 
-    if (look(db_path, &m, dir, &st) && !is_up_to_date(&m, "", &st) && last_tried != fingerprint(&m, &st)) {
+    if (look(db_path, &m, dir, &st) && last_tried != fingerprint(&m, &st) &&
+        (!has_wanted_status(&m, "", &st) || (may_have_list(&st) && acl_exists(dir)))) {
         update_all(&m, dir);
         if (lstat(dir, &st) == 0) {
             last_tried = fingerprint(&m, &st);
@@ -350,13 +373,18 @@ bool ownership_is_per_database(const char *first, const char *path)
            (getenv(DATA_SCOPE_VARIABLE) != NULL || access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0);
 }
 
-void ownership_apply_umask(const char *db_path, mode_t mask)
+mode_t ownership_limit_new_file(const char *path, mode_t mask)
 {
     OFF_STACK(char, directory, PATH_SIZE);
-    int saved = errno,
-        n = snprintf(directory, PATH_SIZE, "%.*s.", (int)(patterns_file_name(db_path) - db_path), db_path);
-    mode_t mode =
-        (S_IRUSR | S_IWUSR | S_IRGRP | S_IROTH) & (n < PATH_SIZE ? acl_limit_new_file(directory, mask) : S_IRWXU);
+    int n = snprintf(directory, PATH_SIZE, "%.*s.", (int)(patterns_file_name(path) - path), path);
+
+    return n < PATH_SIZE ? acl_limit_new_file(directory, mask) : S_IRWXU;
+}
+
+void ownership_apply_umask(const char *db_path, mode_t mask)
+{
+    int saved = errno;
+    mode_t mode = (S_IRUSR | S_IWUSR | S_IRGRP | S_IROTH) & ownership_limit_new_file(db_path, mask);
     struct stat st;
     int fd = open_to_change(db_path, &st);
 
@@ -370,17 +398,8 @@ void ownership_apply_umask(const char *db_path, mode_t mask)
 
 void ownership_pass_on(const char *from, const char *db_path)
 {
-    int saved = errno;
-    struct stat source, st;
-    int fd = lstat(from, &source) == 0 ? open_to_change(db_path, &st) : -1;
-
-    if (fd >= 0) {
-        change_mode(fd, source.st_mode);
-        (void)!fchownat(fd, "", source.st_uid, source.st_gid, AT_EMPTY_PATH);
-        close(fd);
-        ownership_follow(db_path);
-    }
-    errno = saved;
+    file_rights_copy(from, db_path, 0);
+    ownership_follow(db_path);
 }
 
 void ownership_repeat_chown(const struct stat *before, const struct stat *after, const char *db_path)

@@ -1,4 +1,4 @@
-/* ownership - the data directory and its files take their owner, group and mode from the database file.
+/* ownership - the data directory and its files take their owner, group, mode and access control list from the database file.
  *
  * Whoever may read app.db may read the data directory, and whoever may write app.db may write it. The cluster key, the
  * socket and the change feed are only for those who may write app.db. So is the log once it has other databases, which may be
@@ -48,10 +48,13 @@ void ownership_give(const char *from, const char *to);
 /* Is the path in the directory of a member with --data? A new database there stays private until it gets rights of its own, and not those of the first. */
 bool ownership_is_per_database(const char *first, const char *path);
 
+/* The rights that a new file at this path can have: by a default access control list, or else this umask. */
+mode_t ownership_limit_new_file(const char *path, mode_t mask);
+
 /* Gives a new database the mode with which SQLite creates a file there: by a default access control list, or else this umask. */
 void ownership_apply_umask(const char *db_path, mode_t mask);
 
-/* Gives a database the owner, group and mode of a file that was renamed over it. */
+/* Gives a database the rights of a file that was renamed over it. */
 void ownership_pass_on(const char *from, const char *db_path);
 
 /* Applies to a database the chown that a program has made on its staging file. It does nothing unless the two had the
