@@ -170,7 +170,7 @@ def test_an_upgrade_stores_the_rights_and_an_old_member_follows(box, dust):
     for name in old_release.RELEASES["0.8.0"][1]:
         shutil.copy(old_release.built("0.8.0", name), folder)
     key = folder / "key"
-    key.write_text("ab" * 32 + "\n")
+    key.write_text("dust-key-1:" + "ab" * 32 + "\n")
     os.chown(key, APP, SHARED)
     key.chmod(0o600)
     old, flags = folder / "dust", ["--keyfile", key]
