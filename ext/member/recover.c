@@ -522,6 +522,16 @@ static struct vid origin_of(const struct recovery *r)
     return origin_of_recovery(&r->self.cluster, log->last_index, log->last_term);
 }
 
+/* Gives the result the rights of its original. Another user's copy stays private to him. */
+static void give_rights(const char *original, const char *dest)
+{
+    struct stat st;
+
+    if (stat(original, &st) == 0 && (geteuid() == 0 || st.st_uid == geteuid())) {
+        file_rights_copy(original, dest, S_IRUSR | S_IWUSR);
+    }
+}
+
 int recovery_run_one(struct recovery *r, struct err *e)
 {
     int rv = r->log != NULL ? copy_all(r, e) : copy_locked(r, e);
@@ -548,7 +558,7 @@ int recovery_run_one(struct recovery *r, struct err *e)
         rv = new_cluster_record_origin(r->lib->base, r->dest, &origin, r->part_name, e);
     }
     if (rv == DUST_OK) {
-        file_rights_copy(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest, S_IRUSR | S_IWUSR);
+        give_rights(placeholder_name(r->src, (char[DATA_PATH_SIZE]){0}), r->dest);
         r->made_file = false;
         database_free(r->db);
         r->db = NULL;
@@ -593,7 +603,7 @@ int recovery_run_from_base(struct recovery *r, struct file_facts *base, struct e
         unlink(r->dest);
         return rv;
     }
-    file_rights_copy(r->src, r->dest, S_IRUSR | S_IWUSR);
+    give_rights(r->src, r->dest);
     return DUST_OK;
 }
 

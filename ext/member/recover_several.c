@@ -203,16 +203,21 @@ static int recover_one(
     return rv == DUST_OK ? folder_flush_parent(dest, e) : rv;
 }
 
-/* Gives the directories on the way to a database the rights of their originals, which may be all that keeps it private. */
+/* Gives the directories on the way to a database the rights of their originals, which may be all that keeps it private.
+ * They stay with the owner of the new directory. */
 static void copy_directory_rights(const struct several *s, const char *name)
 {
     OFF_STACK(char, from, 2 * PATH_SIZE);
     OFF_STACK(char, to, 2 * PATH_SIZE);
+    struct stat st;
 
     for (const char *slash = strchr(name, '/'); slash != NULL; slash = strchr(slash + 1, '/')) {
         snprintf(from, 2 * PATH_SIZE, "%.1000s/%.*s", s->root.dir, (int)(slash - name), name);
         snprintf(to, 2 * PATH_SIZE, "%s/%.*s", s->request->dest, (int)(slash - name), name);
-        file_rights_copy(from, to, S_IRWXU);
+        if (lstat(to, &st) == 0) {
+            file_rights_copy(from, to, S_IRWXU);
+            (void)!lchown(to, st.st_uid, (gid_t)-1);
+        }
     }
 }
 

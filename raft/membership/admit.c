@@ -41,6 +41,7 @@
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
@@ -110,13 +111,16 @@ static void hand_down_role(struct node *n, uint64_t boot, raft_id id)
 static void reply_joined(struct node *n, struct requester *a, uint64_t boot, raft_id id)
 {
     const struct heir *heir = find_heir(n->admit, boot);
+    struct ownership_limit limit = ownership_limit_of(n->db->path);
     struct join_reply reply = {.request = a->request,
         .member_id = id,
         .page_size = n->db->page_size,
         .commit_index = n->raft.commit_index,
         .cluster = n->self.cluster.b,
         .cluster_len = sizeof n->self.cluster.b,
-        .inherited = heir != NULL ? 1U + heir->role : 0};
+        .inherited = heir != NULL ? 1U + heir->role : 0,
+        .mode = limit.mode,
+        .group = limit.group};
 
     rpc_send(n, a->address, a->from, join_reply_encode(&reply));
 }

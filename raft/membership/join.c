@@ -26,6 +26,7 @@
 #include "raft/membership/roles.h"
 #include "raft/net/messages.h"
 #include "raft/transfer/receiver.h"
+#include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
@@ -112,6 +113,7 @@ void join_reply_received(struct node *n, const struct note *note)
         (reply.page_size & (reply.page_size - 1)) != 0) {
         return;
     }
+    ownership_narrow(n->db->path, (struct ownership_limit){.mode = (mode_t)reply.mode, .group = (gid_t)reply.group});
     memcpy(n->self.cluster.b, reply.cluster, 16);
     n->self.id = reply.member_id;
     n->self.page_size = (uint32_t)reply.page_size;

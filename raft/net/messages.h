@@ -236,7 +236,8 @@ struct join_reply {
     uint64_t commit_index;  /* the new member has caught up when it has applied this */
     const uint8_t *cluster; /* the cluster's id */
     uint32_t cluster_len;
-    uint64_t inherited; /* 1 + the enum member_role of the member that it replaces; 0: none */
+    uint64_t inherited;   /* 1 + the enum member_role of the member that it replaces; 0: none */
+    uint64_t mode, group; /* of the leader's database (ownership_limit_of). Releases before 0.9.0 send the mode 0 */
 };
 struct note join_reply_encode(const struct join_reply *m);
 struct join_reply join_reply_decode(const struct note *note);

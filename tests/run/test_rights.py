@@ -164,6 +164,30 @@ def test_copies_and_a_pause_keep_the_rights(box, dust):
         assert rights(m.folder / copy) == wanted, copy
 
 
+def test_cp_keeps_a_databases_rights(box, dust):
+    m = Member(box, "m").start(dust).says("is up")
+    set_rights(m.data)
+    wanted = rights(m.data)
+    m.output_of(*as_app(), dust, "exec", "data", "--", "sh", "-ec",
+                "cd data; cp -p acl.db new.db; cp -p acl.db denying.db; cp -p group.db plain.db")
+
+    # Outside the group, dust's own copy of the database cannot have that group.
+    m.output_of(*as_app(()), dust, "exec", "data", "--", "cp", "data/acl.db", "data/denied.db")
+    copies = {"new.db": wanted["acl.db"], "denying.db": wanted["acl.db"], "plain.db": wanted["group.db"],
+              "denied.db": wanted["denied.db"]}
+    wait_until("the copies have the rights", lambda: rights(m.data, copies) == copies)
+
+
+def test_a_member_that_joins_a_private_database_is_private(box, dust):
+    first, second = Member(box, "first"), Member(box, "second")
+    first.output_of(*as_app(), "sh", "-ec", f"sqlite3 app.db 'CREATE TABLE t(x)'; chgrp {TEAM} app.db; chmod 640 app.db")
+    first.spawn(*as_app(), dust, "serve", "app.db", "--bind", first.address)
+    second.spawn(*as_app(), dust, "serve", "app.db", "--bind", second.address, "--join", first.address)
+    names = "app.db", "app.db-dust"
+    wanted = {"app.db": ("0o100640", TEAM, {}), "app.db-dust": ("0o40750", TEAM, {})}
+    wait_until("it is private", lambda: rights(second.folder, names) == wanted, 60)
+
+
 def test_an_upgrade_stores_the_rights_and_an_old_member_follows(box, dust):
     folder = Path(box.path("old"))
     folder.mkdir()

@@ -516,20 +516,21 @@ static int commit(struct content *c, struct replacement *r)
     return rv == DUST_OK ? r->refusal : cluster_complain("replace", c->path, &e);
 }
 
-/* Gives the database the rights of the file that it has got its content from. It keeps its owner, and only a file of that owner's
- * changes its group. */
-static void take_rights(const char *path, int from)
+/* Gives the database the permissions of the file that it has got its content from. It keeps its owner and its group. */
+static void take_rights(const struct content *c, int from)
 {
-    int fd = open(path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    int fd = open(c->path, O_PATH | O_NOFOLLOW | O_CLOEXEC);
     struct file_rights rights;
     struct stat source, st;
 
     if (fd >= 0 && fstat(fd, &st) == 0 && S_ISREG(st.st_mode) && fstat(from, &source) == 0) {
         file_rights_read(FD_LINK(from), &source, &rights);
-        if (source.st_uid != st.st_uid) {
-            rights.uid = st.st_uid;
-            file_rights_adapt_to_group(&rights, st.st_gid);
+        if (c->is_staged && (source.st_uid != st.st_uid || source.st_gid != st.st_gid)) {
+            acl_unname(&rights.access, st.st_uid, st.st_gid); /* ownership_copy has named them */
+            rights.gid = st.st_gid;
         }
+        rights.uid = st.st_uid;
+        file_rights_adapt_to_group(&rights, st.st_gid);
         file_rights_allow_owner(&rights, S_IRUSR | S_IWUSR);
         file_rights_set(fd, &rights);
     }
@@ -538,15 +539,16 @@ static void take_rights(const char *path, int from)
 
 /* Makes a database that was deleted, or was only a placeholder, visible to the program. The file exists again for the
  * program, with the new one's mode. dust still has to write to it. */
-static int show_file(const char *path, int fd)
+static int show_file(const struct content *c, int fd)
 {
+    const char *path = c->path;
     struct err e;
 
     unlink(DATA_FILE(path, DATA_DELETED));
     if (placeholder_use(path, &e) != DUST_OK) {
         return cluster_complain("create", path, &e);
     }
-    take_rights(path, fd);
+    take_rights(c, fd);
     return 0;
 }
 
@@ -571,7 +573,7 @@ int content_commit(struct content *c, int fd, const struct stat *checked, const 
     content_unlock(c);
     free(r);
     if (error == 0 && fd >= 0) {
-        error = show_file(c->path, fd);
+        error = show_file(c, fd);
         late_arrivals_note_use(c->rules->member, c->rules->run, c->path);
     }
     if (error == 0) {

@@ -21,8 +21,9 @@ struct content {
     const char *path;
     struct member_file member;
     bool is_locked;
-    bool is_blank;    /* the version that was last seen has only its first page */
-    bool is_empty;    /* that page stands for a file of size 0 */
+    bool is_staged; /* content_commit gets a staging file, which stands for the database's own. The caller sets this */
+    bool is_blank;  /* the version that was last seen has only its first page */
+    bool is_empty;  /* that page stands for a file of size 0 */
     uint32_t counter; /* the change counter of that version */
 };
 

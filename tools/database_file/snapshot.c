@@ -6,6 +6,7 @@
 
 #include "tools/common/unnamed_file.h"
 #include "tools/database_file/content.h"
+#include "vfs/util/acl.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
@@ -21,6 +22,22 @@ struct snapshot {
     char path[PATH_SIZE];
 };
 
+/* Marks the file as finished, and gives it the database's group and permissions, because `cp -p` takes them from its descriptor. A mode
+ * alone would give a list's mask to the group. */
+static bool finish(struct snapshot *s)
+{
+    struct stat st;
+    struct acl acl;
+
+    acl_load(s->path, ACL_OF_ACCESS, s->real.st_mode, &acl);
+    acl.entries[0].rights = (acl.entries[0].rights & W_OK) | R_OK;
+    (void)!fchown(s->fd, (uid_t)-1, s->real.st_gid);
+    if (!acl_store(FD_LINK(s->fd), ACL_OF_ACCESS, &acl) || fstat(s->fd, &st) != 0) {
+        st.st_mode = acl_narrowest_mode(&acl);
+    }
+    return fchmod(s->fd, (st.st_mode & DEFFILEMODE) | SNAPSHOT_MARK) == 0;
+}
+
 /* Copies up to this many more bytes. After the last, it marks the file as finished and lets the reader go on. */
 static int copy_more(struct snapshot *s, uint64_t n)
 {
@@ -33,8 +50,7 @@ static int copy_more(struct snapshot *s, uint64_t n)
         return error;
     }
     s->is_finished = end == s->n_bytes;
-    if (futimens(s->fd, times) != 0 ||
-        (s->is_finished && fchmod(s->fd, (s->real.st_mode & DEFFILEMODE) | S_IRUSR | SNAPSHOT_MARK) != 0)) {
+    if (futimens(s->fd, times) != 0 || (s->is_finished && !finish(s))) {
         return errno;
     }
     return s->is_finished ? flock(s->fd, LOCK_UN) : 0;

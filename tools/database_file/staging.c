@@ -253,6 +253,7 @@ static void put_back(struct watcher *w)
     struct base base = w->is_held ? measure(w->fd) : (struct base){.is_known = false};
     uint32_t counter = required_counter(w);
 
+    w->database.is_staged = true;
     w->error = member_api->has_left(w->database.member.f) ? refuse_gone(w)
                                                           : content_commit(&w->database, w->fd, &w->seen, &counter);
     if (w->error == 0) {

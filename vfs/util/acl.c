@@ -247,3 +247,21 @@ void acl_name_group(struct acl *acl, gid_t gid)
     put(acl, ACL_TAG_NAMED_GROUP, gid, rights_of(acl, ACL_TAG_GROUP));
     put(acl, ACL_TAG_GROUP, ACL_NO_ID, rights_of_any_group(acl));
 }
+
+void acl_unname(struct acl *acl, uid_t uid, gid_t gid)
+{
+    struct acl named = *acl;
+
+    acl_apply_mask(&named);
+    acl->n = 0;
+
+    /* The named groups come after the file's group, so this one's entry replaces that. */
+    for (const struct acl_entry *entry = named.entries; entry < named.entries + named.n; entry++) {
+        if (entry->tag == ACL_TAG_NAMED_GROUP && entry->id == gid) {
+            put(acl, ACL_TAG_GROUP, ACL_NO_ID, entry->rights);
+        } else if (entry->tag != ACL_TAG_NAMED_USER || entry->id != uid) {
+            put(acl, entry->tag, entry->id, entry->rights);
+        }
+    }
+    acl_add_mask(acl);
+}

@@ -80,4 +80,7 @@ void acl_name_owner(struct acl *acl, uid_t uid);
 /* For a file that has another group than this effective list was meant for: moves the group's rights to `gid`. */
 void acl_name_group(struct acl *acl, gid_t gid);
 
+/* Undoes the last two in a stored list, for a file that has this owner and this group. */
+void acl_unname(struct acl *acl, uid_t uid, gid_t gid);
+
 #endif

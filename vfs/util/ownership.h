@@ -61,6 +61,18 @@ void ownership_pass_on(const char *from, const char *db_path);
  * same owner before, because a user who owns only the staging file must not change the database's group. */
 void ownership_repeat_chown(const struct stat *before, const struct stat *after, const char *db_path);
 
+/* The most that a new member's copy of a database may allow. The mode 0 sets no limit. */
+struct ownership_limit {
+    mode_t mode;
+    gid_t group;
+};
+
+/* The limit that follows from a first database. There is none if everybody may read it, or with --data, where each database gets its own rights. */
+struct ownership_limit ownership_limit_of(const char *db_path);
+
+/* Gives a new member's first database the limit's group, and takes away the rights that go beyond it. */
+void ownership_narrow(const char *db_path, struct ownership_limit limit);
+
 /* This process's, without changing it for a moment as umask() does. */
 mode_t ownership_own_umask(void);
 
