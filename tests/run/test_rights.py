@@ -180,7 +180,8 @@ def test_cp_keeps_a_databases_rights(box, dust):
 
 def test_a_member_that_joins_a_private_database_is_private(box, dust):
     first, second = Member(box, "first"), Member(box, "second")
-    first.output_of(*as_app(), "sh", "-ec", f"sqlite3 app.db 'CREATE TABLE t(x)'; chgrp {TEAM} app.db; chmod 640 app.db")
+    first.output_of(*as_app(), "sh", "-ec",
+                    f"sqlite3 app.db 'CREATE TABLE t(x)'; chgrp {TEAM} app.db; chmod 640 app.db")
     first.spawn(*as_app(), dust, "serve", "app.db", "--bind", first.address)
     second.spawn(*as_app(), dust, "serve", "app.db", "--bind", second.address, "--join", first.address)
     names = "app.db", "app.db-dust"

@@ -31,7 +31,9 @@ static bool finish(struct snapshot *s)
 
     acl_load(s->path, ACL_OF_ACCESS, s->real.st_mode, &acl);
     acl.entries[0].rights = (acl.entries[0].rights & W_OK) | R_OK;
-    (void)!fchown(s->fd, (uid_t)-1, s->real.st_gid);
+    if (fstat(s->fd, &st) == 0 && st.st_gid != s->real.st_gid) {
+        (void)!fchown(s->fd, (uid_t)-1, s->real.st_gid);
+    }
     if (!acl_store(FD_LINK(s->fd), ACL_OF_ACCESS, &acl) || fstat(s->fd, &st) != 0) {
         st.st_mode = acl_narrowest_mode(&acl);
     }

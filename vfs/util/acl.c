@@ -126,7 +126,7 @@ void acl_load(const char *path, enum acl_kind kind, mode_t mode, struct acl *out
     ssize_t size = getxattr(path, attributes[kind], &stored, stored_size(ACL_ENTRIES_MAX));
 
     out->n = 0;
-    if (size < 0 && errno != ENODATA && errno != EOPNOTSUPP) {
+    if (size < 0 && errno != ENODATA && errno != EOPNOTSUPP && errno != ENOSYS) {
         acl_from_mode(mode & S_IRWXU, out);
         return;
     }
