@@ -107,11 +107,12 @@ static enum tree_step copy_entry(void *copy, const char *path, enum tree_kind ki
 static bool copy_other_directories(struct tree_copy *c, const char *directory)
 {
     struct sync_summary replicated;
-    char first[PAUSE_PATH_SIZE], *rest = replicated.directories;
+    char first[PAUSE_PATH_SIZE], *rest;
     bool is_copied = true;
 
     snprintf(first, sizeof first, "%s/" DIRECTORY_MEMBER, directory);
     replicated = sync_status_sum(first);
+    rest = replicated.directories;
     if (rest[0] == '\0') {
         log_warning("`dust run` is stopped, so this copy lacks any directories of --files outside %s", directory);
     }
