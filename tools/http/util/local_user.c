@@ -147,9 +147,10 @@ static bool has_rights(struct local_user *user, const char *path, unsigned right
     struct stat st;
     struct acl acl;
 
-    if (lstat(path, &st) != 0 || S_ISLNK(st.st_mode) || !acl_read(path, st.st_mode, &acl)) {
+    if (lstat(path, &st) != 0 || S_ISLNK(st.st_mode)) {
         return false;
     }
+    acl_read(path, st.st_mode, &acl);
     for (const struct acl_entry *entry = acl.entries; entry < acl.entries + acl.n; entry++) {
         if (entry->tag != ACL_TAG_OWNER && entry->tag != ACL_TAG_NAMED_USER) {
             is_granted_to_any = is_granted_to_any || grants(entry, rights);
