@@ -267,6 +267,22 @@ def test_a_copy_from_before_a_restore_is_put_back_without_its_hidden_files(box):
         assert site.next_start() == OLD and "The data was replaced" in m.log()
 
 
+def test_a_key_that_was_set_aside_is_not_needed_again(box):
+    with PauseSite(box, 1) as site:
+        m = site[0]
+        m.shell("dust key own.key")
+        m.flags = ["--keyfile", "own.key"]
+        tar_and_upgrade(site).stop()
+        m.flags = []
+        m.shell(PUT_BACKS["whole"])
+        m.start()
+        assert site.next_start() == OLD
+        m.dust("pause")
+        m.shell(PUT_BACKS["whole"])
+        m.dust("resume")
+        assert site.next_start() == OLD
+
+
 def test_a_copy_on_a_staging_machine_never_takes_the_archive(box):
     with PauseSite(box, 1) as site:
         archive_to(box, site[0])

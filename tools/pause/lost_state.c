@@ -8,6 +8,7 @@
 
 #include "raft/identity/database_name.h"
 #include "raft/identity/member.h"
+#include "raft/identity/user_key.h"
 #include "tools/common/complain.h"
 #include "tools/common/former_content.h"
 #include "tools/common/member_path.h"
@@ -28,6 +29,8 @@
 #define VARIABLE                                                                                                       \
     "LIBDUST_LOST_STATE" /* REJOINED; FOUNDING; or the cluster's id, and the fields of struct pause_peers */
 #define DIRECTORY_VARIABLE "LIBDUST_WORKING_DIRECTORY"
+#define KEY_VARIABLE "DUST_KEYFILE"
+#define SET_ASIDE_STATE "state-of-dust"
 #define REJOINED "rejoined"
 #define FOUNDING "founding"
 #define ADDED_VARIABLES 5U
@@ -93,6 +96,24 @@ static void keep_working_directory(void)
     unsetenv(DIRECTORY_VARIABLE);
 }
 
+/* Did a restart add this key, and not the operator? It is for that one start, because what is set aside does not last. */
+static bool is_set_aside_key(const char *path)
+{
+    return path != NULL && strstr(path, "/" SET_ASIDE_STATE) != NULL;
+}
+
+static char **copy_environment(void)
+{
+    char **copy = copy_list(environ, ADDED_VARIABLES);
+
+    for (char **entry = copy; entry != NULL && *entry != NULL; entry++) {
+        if (strncmp(*entry, KEY_VARIABLE "=", strlen(KEY_VARIABLE "=")) == 0 && is_set_aside_key(*entry)) {
+            *entry = *copy++; /* the order does not matter */
+        }
+    }
+    return copy;
+}
+
 void lost_state_init(char **argv)
 {
     const char *inherited = getenv(VARIABLE);
@@ -101,7 +122,7 @@ void lost_state_init(char **argv)
     unsetenv(VARIABLE);
     keep_working_directory();
     start.argv = copy_list(argv, 0);
-    start.environment = copy_list(environ, ADDED_VARIABLES);
+    start.environment = copy_environment();
     add_variable(start.passed_on);
     add_variable(start.directory);
     (void)!realpath("/proc/self/exe", start.program);
@@ -335,7 +356,7 @@ static enum tree_step move_state_file(void *loss, const char *path, enum tree_ki
 /* Leaves only the user's files, with plain databases. A new cluster gets the former one as its origin. */
 static int set_state_aside(struct loss *l)
 {
-    if (!former_content_path(l->first, "state-of-dust", l->aside) || mkdir(l->aside, 0700) != 0) {
+    if (!former_content_path(l->first, SET_ASIDE_STATE, l->aside) || mkdir(l->aside, 0700) != 0) {
         return err_sys(&l->e, errno, "cannot create a directory in %s/" FORMER_CONTENT_DIR, l->r->data);
     }
     if (l->request.choice != USE_CLUSTER) {
@@ -351,11 +372,21 @@ static int set_state_aside(struct loss *l)
     return can_rejoin(l) || vid_none(&l->cluster) ? DUST_OK : restored_begin_from(l->first, &l->cluster, &l->e);
 }
 
+/* Would a new member get the key in this state directory by itself? */
+static bool has_users_key(const char *dir, const char *first)
+{
+    struct keys stored, own;
+
+    return keys_load(dir, &stored, NULL) == DUST_OK && !keys_allow_network(&stored) &&
+           user_key_for(first, NULL, &own, NULL) == DUST_OK && keys_equal(&stored, &own);
+}
+
 /* A member remembers its addresses and its key, so the command line may lack them. The file of flags on a
  * first machine may also list no other member, and a variable outranks that. */
 static void add_missing_options(const struct loss *l)
 {
     static char bind[VARIABLE_SIZE], join[VARIABLE_SIZE], keyfile[VARIABLE_SIZE];
+    bool lacks_key = l->r->keyfile == NULL || is_set_aside_key(l->r->keyfile);
     char dir[VARIABLE_SIZE], stored[PATH_SIZE];
 
     snprintf(bind, sizeof bind, "DUST_BIND=%s", l->peers.bind);
@@ -367,8 +398,8 @@ static void add_missing_options(const struct loss *l)
     if (l->knows_peers && can_rejoin(l)) {
         add_variable(join);
     }
-    if (l->r->keyfile == NULL && keys_find(dir, stored) && access(stored, R_OK) == 0) {
-        snprintf(keyfile, sizeof keyfile, "DUST_KEYFILE=%s", stored);
+    if (lacks_key && keys_find(dir, stored) && access(stored, R_OK) == 0 && !has_users_key(dir, l->first)) {
+        snprintf(keyfile, sizeof keyfile, KEY_VARIABLE "=%s", stored);
         add_variable(keyfile);
     }
 }
