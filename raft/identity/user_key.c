@@ -148,8 +148,10 @@ static int use_own(struct report *warnings, struct keys *keys, struct err *e)
     create_if_missing(path, keys);
     rv = read_private(path, keys, &why);
     if (rv == DUST_REFUSED || rv == DUST_MISUSE) {
-        report_warning(
-            warnings, "this member gets a random key, because %s. Delete that file to get a new one", why.text);
+        if (warnings != NULL) {
+            report_warning(
+                warnings, "this member gets a random key, because %s. Delete that file to get a new one", why.text);
+        }
         return DUST_OK;
     }
     return rv == DUST_OK || rv == DUST_NOTFOUND ? DUST_OK : err_set(e, rv, "%s", why.text);

@@ -35,7 +35,7 @@ const char *config_directory(char out[PATH_MAX]);
 /* The file need not exist. False: this user has no place for it. */
 bool user_key_path(char out[PATH_MAX]);
 
-/* Gives the key for a new member at `db_path`. DUST_OK; DUST_IO, DUST_NOMEM. */
+/* Gives the key for a new member at `db_path`. `warnings` may be NULL. DUST_OK; DUST_IO, DUST_NOMEM. */
 int user_key_for(const char *db_path, struct report *warnings, struct keys *out, struct err *e);
 
 #endif
