@@ -23,6 +23,7 @@ STEPS = PAGE[PAGE.index("## Changing the membership"):] + read_unindented("recov
 ADDING = "Adding a single database's member"
 ENVIRONMENT = {"DUST_ELECTION": f"{int(300 * SLOW)}ms"}
 FOLLOWED = {"Going back to plain SQLite", "Losing the majority"}  # by tests/run/test_operator_tasks.py
+FOLLOWED.add("A log that 0.8.0 set aside")  # by tests/run/test_log_set_aside.py
 
 
 def follows(*headings):
