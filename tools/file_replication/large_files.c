@@ -118,7 +118,7 @@ static bool read_slice(struct sync *s, struct large_file *f, const struct locati
     /* Begin a pass if none is under way, or if another file has taken the name. */
     if (f->entry.mode == 0 || f->st.st_ino != at->st.st_ino) {
         file_entry_clear(&f->entry);
-        file_entry_set_status(&f->entry, at);
+        file_entry_set_status_of_open(&f->entry, at, fd);
         f->st = at->st;
         f->began_s = time(NULL);
         f->has_changed = false;
