@@ -223,8 +223,11 @@ static int remove_given(const char *dir, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    if (access(path, F_OK) != 0 && errno == ENOENT) {
+        return DUST_OK;
+    }
     if (unlink(path) != 0) {
-        return errno == ENOENT ? DUST_OK : err_sys(e, errno, "cannot remove %s", smallfile_shown(path));
+        return err_sys(e, errno, "cannot remove %s", smallfile_shown(path));
     }
     return folder_flush(dir, e);
 }

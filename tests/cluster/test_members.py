@@ -454,11 +454,12 @@ def test_join_while_the_leader_changes(box):
     port, heard_at = free_port(), free_port()
     d = box.member("d", addr="127.0.0.1:%d" % heard_at)
     uri = "file:%s?vfs=dust&bind=127.0.0.1:%d&advertise=%s&join=%s,%s" % (d.path, port, d.address, b.address, c.address)
+    tap = Tap(port, port=heard_at, loses=lambda message: a.alive())  # only the greetings get through
     joining = d.start("open", conn="main", path=uri, uri=True, wait=60.0)
     wait_until("it is taken in", lambda: roles(b).get(d.address) == "standby", 10)
     assert not os.path.exists(d.path + "-dust/member")
     a.kill9()
-    tap = Tap(port, port=heard_at)
+    tap.loses = lambda message: False
     d.get(joining, 60)
     d.sql("INSERT INTO t VALUES('d')")
     assert len(roles(d)) == 4

@@ -284,7 +284,7 @@ def test_a_program_that_has_lost_its_lock_creates_nothing(box, is_client):
 def test_the_holder_of_a_lock_creates_renames_and_drops(box):
     os.mkdir(box.path("d"))
     script = ("import sqlite3; c = sqlite3.connect('d/x.db'); c.execute('CREATE TABLE t(x)'); c.close(); "
-              "c = sqlite3.connect('d/z.db'); "
+              "c = sqlite3.connect('d/z.db'); c.execute('PRAGMA dust_admin = 1'); "
               "print(c.execute(\"SELECT dust_rename('x.db', 'y.db'), dust_drop('y.db') > 0\").fetchall())")
     command = "run", "--db", "d/*.db", "--bind", address(), "--lock", "app", "--", PYTHON, "-c", script
     assert "[(1, 1)]" in tool.run(*command, cwd=box.path(""))

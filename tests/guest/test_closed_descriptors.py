@@ -17,7 +17,9 @@ if library:
     loader.load_extension(library)
 
 def connect():
-    return sqlite3.connect(path, timeout=60, isolation_level=None)
+    db = sqlite3.connect(path, timeout=60, isolation_level=None)
+    db.execute("PRAGMA dust_admin = 1")
+    return db
 
 def insert(db):
     db.execute("INSERT INTO t VALUES(randomblob(9000))")

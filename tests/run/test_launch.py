@@ -78,7 +78,8 @@ def test_a_file_that_root_creates_takes_the_owner_of_its_directory(box, way):
     first.sql("CREATE TABLE users(name)")
     os.mkdir(box.path("data"))
     shutil.chown(box.path("data"), "nobody")
-    install(box, "data/more/app.db", "--join", first.address, "--role", "standby", *way)
+    key = ["--keyfile", first.path + "-dust/key-local"]  # the databases have different owners
+    install(box, "data/more/app.db", "--join", first.address, "--role", "standby", *key, *way)
     names = ["data", "data/more", "data/more/app.db", "data/more/app.db-dust"]
     assert len({os.stat(box.path(name)).st_uid for name in names}) == 1
 

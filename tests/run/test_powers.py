@@ -85,7 +85,7 @@ def test_every_function_and_table_on_an_injected_connection(box, flags):
 
     assert program.sql("PRAGMA dust_admin") == [("0",)]
     assert program.sql(ASK) == program.sql("PRAGMA dust_admin") == [("1",)]
-    wait_until("the start is recorded", lambda: program.sql("SELECT 1 FROM dust_starts"))
+    wait_until("the start is recorded", lambda: SECRET in read_tables(program)["dust_starts"])
     assert {name for name, said in read_tables(program).items() if SECRET in said} == TABLES_FOR_ADMINS
     assert not has_powers(program, "other")
     program.sql("PRAGMA dust_admin = off")
