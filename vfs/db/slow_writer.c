@@ -18,7 +18,7 @@ static void name_holder(struct database *db, const struct turn_holder *holder, u
     bool is_known = lock_info_statement(db->store, holder->since_ms, statement);
 
     report_warning(&db->report, "writers are waiting for process %ld, which has held the write lock for %.1f s%s%s",
-        holder->process, seconds(holder->since_ms, now_ms), is_known ? ". Its last statement: " : "",
+        holder->process, seconds(holder->since_ms, now_ms), is_known ? REPORT_STATEMENT : "",
         is_known ? statement : "");
 }
 

@@ -16,6 +16,8 @@ void report_deinit(struct report *r)
 
 static void add(struct report *r, int code, const char *text)
 {
+    const char *statement = strstr(text, REPORT_STATEMENT);
+    int kept = (int)(statement != NULL ? (size_t)(statement - text) : strlen(text));
     struct timespec now;
     struct report_line *last, *line;
     void (*log)(void *ctx, int code, const char *text);
@@ -31,7 +33,7 @@ static void add(struct report *r, int code, const char *text)
     line = &r->lines[r->n++ % REPORT_KEPT];
     line->at = now;
     line->code = code;
-    snprintf(line->text, sizeof line->text, "%s", text);
+    snprintf(line->text, sizeof line->text, "%.*s", kept, text);
     log = r->log;
     ctx = r->log_ctx;
     pthread_mutex_unlock(&r->mutex);

@@ -19,6 +19,9 @@
 #define REPORT_BOOTSTRAPPING "waiting to form a cluster"
 #define REPORT_JOINING "waiting to join the cluster"
 
+/* Only the log gets this and what follows it. Every connection can read the ring, and a statement may be of another database. */
+#define REPORT_STATEMENT ". Its last statement: "
+
 struct report_line {
     struct timespec at; /* wall clock */
     int code;
