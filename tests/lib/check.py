@@ -133,16 +133,21 @@ class Check:
             return check_pytest.run(build, name, [test], 1, seed)
         return check_meson.run(build, suite_of(test), [test], seed)
 
+    def run_failed_seed(self, build: Build, seed: int, number: int, test: str) -> None:
+        with self.step(f"{build.name}: {test} with DUST_SEED={seed}"):
+            for result in self.run_alone(build, f"seed-{seed}-{number}", test, seed):
+                result.failures = [f"with DUST_SEED={seed}: {text}" for text in result.failures]
+                result.missed_bound = False  # the rerun would have the usual seed
+                self.results.append(result)
+
     def run_failed_seeds(self, builds: Sequence[Build]) -> None:
         """At full scale, because a smaller one may leave out the case that failed, or end before its failure."""
-        for build in [dataclasses.replace(build, is_scaled_down=False) for build in builds]:
-            for seed, tests in check_seeds.failed_before(TESTS).items():
-                for test in [test for test in tests if self.plan.includes(build.name, test)]:
-                    with self.step(f"{build.name}: {test} with DUST_SEED={seed}"):
-                        for result in self.run_alone(build, f"seed-{seed}", test, seed):
-                            result.failures = [f"with DUST_SEED={seed}: {text}" for text in result.failures]
-                            result.missed_bound = False  # the rerun would have the usual seed
-                            self.results.append(result)
+        with ThreadPoolExecutor(check_builds.CORES) as pool:
+            jobs = [pool.submit(self.run_failed_seed, dataclasses.replace(build, is_scaled_down=False), seed, *case)
+                    for build in builds for seed, tests in check_seeds.failed_before(TESTS).items()
+                    for case in enumerate(tests) if self.plan.includes(build.name, case[1])]
+            for job in jobs:
+                job.result()
 
     def rerun_slow_tests(self, build: Build) -> None:
         """A report of a sanitizer or an assertion may explain any missed bound, so it prevents all reruns."""
