@@ -101,10 +101,13 @@ static int64_t begin_list(const char *first)
 
 static bool list_databases(struct paused_directory *p)
 {
-    bool is_listed = open_to_hold(p->first, false, &p->member) == SQLITE_OK &&
-                     sqlite3_exec(p->member, STALE, NULL, NULL, NULL) == SQLITE_OK &&
-                     hand_out_begin_record(p, false) == DUST_OK;
+    bool is_open = open_to_hold(p->first, false, &p->member) == SQLITE_OK &&
+                   sqlite3_exec(p->member, STALE, NULL, NULL, NULL) == SQLITE_OK;
+    bool is_listed = is_open && hand_out_begin_record(p, false) == DUST_OK;
 
+    if (is_open) {
+        record_keeper_look(p->member);
+    }
     sqlite3_close(p->member);
     p->member = NULL;
     return is_listed;
@@ -129,12 +132,10 @@ static void *keep(void *unused)
     for (uint64_t next_ms = 0; keeper.is_on; poll(NULL, 0, LOOK_MS)) {
         if (clock_ms() >= next_ms) {
             look(&keeper.list);
-            record_keeper_look();
             next_ms = clock_ms() + EVERY_MS + MS_FOR_EACH_DATABASE * keeper.list.record.n_databases;
         }
     }
     look(&keeper.list);
-    record_keeper_look();
     return unused;
 }
 

@@ -2,9 +2,7 @@
 
 #include "raft/identity/member.h"
 #include "tools/common/put_back.h"
-#include "tools/dust/connect.h"
 #include "tools/dust/query.h"
-#include "tools/dust/ready.h"
 #include "tools/pause/copied_log.h"
 #include "tools/pause/hand_out.h"
 #include "vfs/format/lineage.h"
@@ -63,30 +61,12 @@ static bool ask_member(sqlite3 *member)
     return true;
 }
 
-/* Opening a member that has stopped would start it. */
-static bool update_record(void)
-{
-    sqlite3 *member = NULL;
-    bool is_updated = ready_host_pid(keeper.first) != 0 && open_to_hold(keeper.first, false, &member) == SQLITE_OK &&
-                      sqlite3_exec(member, STALE, NULL, NULL, NULL) == SQLITE_OK && ask_member(member);
-
-    sqlite3_close(member);
-    return is_updated;
-}
-
 static void save(void)
 {
     int rv = put_back_raise_serial(keeper.first, &keeper.record, NULL);
 
     keeper.is_saved = rv == DUST_OK;
     keeper.is_on = rv != DUST_REFUSED;
-}
-
-static void save_if_changed(void)
-{
-    if (keeper.is_on && update_record() && !keeper.is_saved) {
-        save();
-    }
 }
 
 /* Makes the record that of this member. A cluster that continues the recorded one has its archive. */
@@ -132,15 +112,14 @@ void record_keeper_start(const char *first, const char *replicated)
         outside_record_forget(first);
     }
     keeper.is_on = true;
-    save_if_changed();
 }
 
-void record_keeper_look(void)
+void record_keeper_look(sqlite3 *member)
 {
     bool had_caught_up = keeper.has_caught_up;
 
-    if (keeper.is_on && !pause_record_exists(keeper.first)) {
-        save_if_changed();
+    if (keeper.is_on && !pause_record_exists(keeper.first) && ask_member(member) && !keeper.is_saved) {
+        save();
     }
 
     /* A copy may catch up just before the others refuse it, but not seconds before. */

@@ -10,17 +10,19 @@
  * Failure cases
  *   - There is no folder for it: only the serial in the state directory is raised.
  *   - A record cannot be written: the older one stays true, and the next look tries again.
- *   - The directory is paused: the operator may be copying it, so the serial is raised only at the start and at the stop.
+ *   - The directory is paused: the operator may be copying it, so the serial is raised only at the stop.
  *
  * One thread at a time. */
 #ifndef DUST_TOOLS_PAUSE_RECORD_KEEPER_H
 #define DUST_TOOLS_PAUSE_RECORD_KEEPER_H
 
+#include <sqlite3.h>
+
 /* Once the member runs. `first` has to stay valid. `replicated` is as for outside_record_choose_folder. */
 void record_keeper_start(const char *first, const char *replicated);
 
-/* Raises the serial if the log has grown or the record has changed. */
-void record_keeper_look(void);
+/* Raises the serial if the log has grown or the record has changed. `member` is a connection for stale reads. */
+void record_keeper_look(sqlite3 *member);
 
 /* After the member has made its last checkpoints. */
 void record_keeper_finish(void);
