@@ -221,4 +221,5 @@ def test_too_little_address_space_fails_once(box):
     m = machine(box, "m")
     done = m.attempt("sh", "-c", 'ulimit -v 300000; exec "$@"', "sh", tool.DUST, "run", "--data", "data", "--bind",
                      m.address, "--", "true")
-    assert done.returncode == 1 and "ulimit -v" in done.stderr and done.stderr.count("cannot map") <= 2
+    assert done.returncode == 1 and "ulimit -v" in done.stderr and done.stderr.count("was not started") == 1
+    assert done.stderr.count("cannot map") <= 6  # the store may be tried again while dust stops, with two lines each
