@@ -47,7 +47,8 @@ bool user_key_path(char out[PATH_MAX])
     size_t n = strlen(config_directory(out));
 
     if (typed_is_blank(getenv(CONFIG_DIRECTORY_VARIABLE)) && geteuid() != 0 && !has_own_home()) {
-        return false;
+        snprintf(out, PATH_MAX, "/tmp/dust-user-key-%u", (unsigned)geteuid());
+        return true;
     }
     return (size_t)snprintf(out + n, PATH_MAX - n, "/user-key-%u", (unsigned)geteuid()) < PATH_MAX - n;
 }

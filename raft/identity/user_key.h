@@ -10,7 +10,8 @@
  *     and from the owner's id, and that opens none of this user's own clusters.
  *
  * Failure cases
- *   - There is no home, or it is read-only or full: the member gets a random key, which no other member has.
+ *   - There is no home: the file is in /tmp. Another user who takes that name first can only make the key a random one.
+ *   - The home is read-only or full: the member gets a random key, which no other member has.
  *   - The file is damaged, or not private: the same, with a warning.
  *   - It cannot be read for now, as when descriptors run out: the start fails.
  *   - Two processes create the file at once: a lock lets one of them fill it.
@@ -32,7 +33,7 @@
 /* Where this user's new files go: $DUST_CONFIG_DIR, or else /etc/dust for root, and ~/.config/dust for others. */
 const char *config_directory(char out[PATH_MAX]);
 
-/* The file need not exist. False: this user has no place for it. */
+/* The file need not exist. False: its path is too long. */
 bool user_key_path(char out[PATH_MAX]);
 
 /* Gives the key for a new member at `db_path`. `warnings` may be NULL. DUST_OK; DUST_IO, DUST_NOMEM. */

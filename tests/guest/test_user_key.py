@@ -102,12 +102,12 @@ def test_the_owner_of_a_database_does_not_get_roots_key(users):
 
 
 @pytest.mark.parametrize("home", ["none", "read-only", "another user's"])
-def test_without_a_home_the_key_is_random(users, home):
+def test_without_a_home_the_key_is_in_tmp_or_random(users, home):
     ann, bob, _ = users
     os.chmod(bob.home, 0o777)
     os.chmod(ann.home, 0o555)
     ann.env["HOME"] = {"none": "", "read-only": str(ann.home), "another user's": str(bob.home)}[home]
-    assert ann.start("bob/a.db") != ann.start("bob/b.db")
+    assert (ann.start("bob/a.db") == ann.start("bob/b.db")) == (home != "read-only")
     ann.dust("sql", "CREATE TABLE t(x)", "bob/a.db")
     assert not (ann.home / ".config").exists() and not (bob.home / ".config").exists()
 
