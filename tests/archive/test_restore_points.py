@@ -44,7 +44,11 @@ def test_fifty_random_points_by_index_time_and_statement(box, url):
     running.stop()
 
     listed = history(url)
-    assert [(row["index"], row["member"]) for row in listed] == [(p["index"], p["member"]) for p in points]
+    assert [row["member"] for row in listed] == [p["member"] for p in points]
+
+    # After a VACUUM, the members add empty entries, which dust_index() counts too.
+    for row, before, point in zip(listed, [{"index": 0}, *points], points):
+        assert before["index"] < row["index"] <= point["index"]
     for n in rng.sample(range(len(points) - 1), scaled(50)):
         expected = points[n]["content"]
         assert restored(box, url, "--index", points[n]["index"]) == expected

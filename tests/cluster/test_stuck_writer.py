@@ -33,7 +33,8 @@ def test_the_holder_is_named(start):
     member.again(conn="status")
     status = dict(member.sql("SELECT name, value FROM dust_status", conn="status"))
     assert status["turn_process"] == holder.pid and status["turn_age_ms"] > 1000
-    assert "process %d" % holder.pid in status["last_error"] and "VALUES('stuck')" in status["last_error"]
+    assert "process %d" % holder.pid in status["last_error"]
+    assert "stuck" not in str(list(status.values())).replace("stuck_writer", "")  # only the log gets the statement
     holder.sql("COMMIT")
 
 

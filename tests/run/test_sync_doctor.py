@@ -67,7 +67,7 @@ def test_a_wait_for_a_member_that_is_down_names_it_and_the_remedy(box):
     # As if it had failed just after `dust files use`.
     tool.sql(str(others[0].data / ".dust.app.files"), f"UPDATE member SET is_chosen = (id = {lost_id})")
     cause = f"member {lost_id} at {lost.address} has the files, and is to store them first, but it is down"
-    found = finding(others[0], "files_blocked", cause)
+    found = finding(others[0], "files_blocked", "The cause: " + cause)  # its own finding, not the other survivor's
     assert "dust files use" in others[1].says(cause).log().partition(cause)[2]
     tool.run(*shlex.split(found["command"])[1:])
     assert machines.next_holder() is others[0]
