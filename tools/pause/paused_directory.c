@@ -28,6 +28,8 @@
 #define FULL_DISK_MS 2000U /* likewise, on a disk with less room than this: */
 #define FULL_DISK_BYTES (2U << 20)
 #define PARKING_LOOK_MS 5
+#define GLANCE_MS 1000U /* a file that is open for longer is in use */
+#define GLANCE_POLL_MS 10
 #define AT_VERSIONS 18 /* the two bytes of the header that say whether a database is in WAL mode */
 
 /* ---- one database ---- */
@@ -100,7 +102,23 @@ bool paused_is_in_wal_mode(const char *path)
 }
 
 /* A connection with a rollback journal holds no lock between its transactions, but the kernel grants no lease beside it. A file of
- * another user's gets no lease at all. */
+ * another user's gets no lease at all. A look at the header, as the member takes from time to time, is waited out. */
+static bool stays_open_elsewhere(int fd)
+{
+    uint64_t until = clock_ms() + GLANCE_MS;
+
+    if (fcntl(fd, F_SETSIG, SIGURG) != 0) {
+        return false;
+    }
+    while (fcntl(fd, F_SETLEASE, F_WRLCK) != 0 && errno == EAGAIN) {
+        if (clock_ms() >= until) {
+            return true;
+        }
+        poll(NULL, 0, GLANCE_POLL_MS);
+    }
+    return false;
+}
+
 int paused_check_unused(const char *path, struct err *e)
 {
     int fd = open(path, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
@@ -113,7 +131,7 @@ int paused_check_unused(const char *path, struct err *e)
         return DUST_REFUSED;
     }
     is_locked = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK;
-    is_open = fcntl(fd, F_SETSIG, SIGURG) == 0 && fcntl(fd, F_SETLEASE, F_WRLCK) != 0 && errno == EAGAIN;
+    is_open = !is_locked && stays_open_elsewhere(fd);
     close(fd);
     if (is_locked) {
         return err_set(e, DUST_REFUSED, "the process %d is still using %s. Let it end, and run `dust resume` again",
