@@ -5,6 +5,8 @@
 #include <stdatomic.h>
 #include <strings.h>
 
+#include "ext/conn/lookup.h"
+#include "ext/member/open.h"
 #include "ext/util/target.h"
 
 static atomic_bool is_loaded_by_program;
@@ -54,10 +56,43 @@ static bool is_ignored(struct conn *c, sqlite3_stmt *stmt)
     return ignores;
 }
 
+/* If the program's authorizer keeps SQLite from answering, it goes by the PRAGMAs that the member's file has seen. */
+bool admin_is_query_only(struct conn *c)
+{
+    const sqlite3_api_routines *api = c->lib->api;
+    const struct dfile *f = lookup_file(c);
+    bool inside = c->inside, is_on = f != NULL && f->options.query_only;
+    sqlite3_stmt *stmt = NULL;
+
+    c->inside = true;
+    if (api->prepare_v2(c->db, "PRAGMA query_only", -1, &stmt, NULL) == SQLITE_OK && api->step(stmt) == SQLITE_ROW) {
+        is_on = api->column_int(stmt, 0) != 0;
+    }
+    api->finalize(stmt);
+    c->inside = inside;
+    return is_on;
+}
+
+bool admin_is_opened_read_only(struct conn *c)
+{
+    const struct dfile *f = lookup_file(c); /* it may be an attached one */
+
+    return c->lib->api->db_readonly(c->db, "main") == 1 || (f != NULL && f->options.read_only);
+}
+
+static bool may_change_cluster(struct conn *c)
+{
+    return c->is_admin && !admin_is_opened_read_only(c) && !admin_is_query_only(c);
+}
+
 void admin_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
+    bool is_attach = may_begin_with(sql, 'A') && begins_with(sql, "ATTACH");
     struct pragma_text pragma;
     int asked;
+
+    /* The end of the statement does not lift this, because SQLite runs it again, unannounced, if the schema has changed. */
+    open_restrict_next(is_attach && !may_change_cluster(c));
 
     if (!pragma_of(sql, &pragma) || strcasecmp(pragma.name, "dust_admin") != 0) {
         return;

@@ -25,6 +25,10 @@ void admin_set_up(struct conn *c);
 /* From the statement hook: one of the program's statements begins. */
 void admin_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql);
 
+/* The two ways in which a connection can be read-only. */
+bool admin_is_opened_read_only(struct conn *c);
+bool admin_is_query_only(struct conn *c);
+
 /* host.is_admin and host.end_admin. */
 bool admin_is_on(sqlite3 *db);
 void admin_end(sqlite3 *db);

@@ -714,6 +714,34 @@ int opening_run(struct opening *op, struct err *e)
     return rv;
 }
 
+static _Thread_local bool is_next_restricted;
+
+void open_restrict_next(bool is_restricted)
+{
+    is_next_restricted = is_restricted;
+}
+
+/* Refuses a URI that could begin a member, join a cluster or change a member's options, if the open is restricted. */
+static int check_restriction(struct opening *op, struct err *e)
+{
+    const char *option;
+
+    if (!is_next_restricted) {
+        return DUST_OK;
+    }
+    is_next_restricted = false;
+    start_options_init(&op->o);
+    (void)options_read_uri(op->lib, op->uri, &op->o, &(struct err){0}); /* the first attempt reports a bad parameter */
+    option = options_of_member_in_uri(&op->o);
+    if (option == NULL) {
+        return DUST_OK;
+    }
+    return err_set(e, DUST_REFUSED,
+        "an ATTACH with `%s` can change a cluster. Use a connection that may write, and run PRAGMA dust_admin = 1 on "
+        "it first",
+        option);
+}
+
 int open_member(struct sqlite_lib *lib, const char *name, int flags, const struct plain_connection *plain,
     struct hosted **out, struct err *e)
 {
@@ -726,7 +754,10 @@ int open_member(struct sqlite_lib *lib, const char *name, int flags, const struc
     op->flags = flags;
     op->plain = plain;
     op->begun_ms = clock_ms();
-    rv = is_feed_database(name) ? DUST_OK : opening_run(op, e);
+    rv = check_restriction(op, e);
+    if (rv == DUST_OK && !is_feed_database(name)) {
+        rv = opening_run(op, e);
+    }
     *out = rv == DUST_OK ? op->h : NULL;
     return rv;
 }

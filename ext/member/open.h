@@ -19,4 +19,8 @@ struct plain_connection {
 int open_member(struct sqlite_lib *lib, const char *name, int flags, const struct plain_connection *plain,
     struct hosted **out, struct err *e);
 
+/* Says whether this thread's next open is for an ATTACH on a connection that may not change the cluster. Its URI must then
+ * not describe a member. */
+void open_restrict_next(bool is_restricted);
+
 #endif

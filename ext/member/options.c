@@ -65,6 +65,18 @@ bool options_in_uri(const struct start_options *o, const char *name)
     return o->source[option_named(name) - option_table] == SOURCE_URI;
 }
 
+const char *options_of_member_in_uri(const struct start_options *o)
+{
+    for (size_t i = 0; i < option_count; i++) {
+        bool is_of_member = option_table[i].scope == SCOPE_MEMBER || option_table[i].scope == SCOPE_HOST;
+
+        if (is_of_member && o->source[i] == SOURCE_URI) {
+            return option_table[i].name;
+        }
+    }
+    return NULL;
+}
+
 static int set_parameter(struct start_options *o, const char *name, const char *value, struct err *e)
 {
     for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {

@@ -60,6 +60,9 @@ bool options_given(const struct start_options *o, const char *name);
 /* Does it come from the URI? */
 bool options_in_uri(const struct start_options *o, const char *name);
 
+/* The name of an option in the URI that describes the member, and not only this process's use of it; or NULL. */
+const char *options_of_member_in_uri(const struct start_options *o);
+
 /* Reads the URI parameters into *o; its strings then point into `name`.
  *
  * An unknown parameter or a bad value gives DUST_MISUSE only if the URI is clearly meant for dust: it has `bind`,

@@ -1,9 +1,8 @@
 #include "ext/sql/powers.h"
 
-#include <sqlite3ext.h>
 #include <string.h>
 
-#include "ext/conn/lookup.h"
+#include "ext/conn/admin.h"
 #include "ext/member/opener.h"
 #include "vfs/util/text_match.h"
 
@@ -19,30 +18,6 @@ bool powers_only_informs(const char *function)
     return IS_AMONG(function, names);
 }
 
-/* If the program's authorizer keeps SQLite from answering, it goes by the PRAGMAs that the member's file has seen. */
-static bool is_query_only(struct conn *c)
-{
-    const sqlite3_api_routines *api = c->lib->api;
-    const struct dfile *f = lookup_file(c);
-    bool inside = c->inside, is_on = f != NULL && f->options.query_only;
-    sqlite3_stmt *stmt = NULL;
-
-    c->inside = true;
-    if (api->prepare_v2(c->db, "PRAGMA query_only", -1, &stmt, NULL) == SQLITE_OK && api->step(stmt) == SQLITE_ROW) {
-        is_on = api->column_int(stmt, 0) != 0;
-    }
-    api->finalize(stmt);
-    c->inside = inside;
-    return is_on;
-}
-
-static bool is_opened_read_only(struct conn *c)
-{
-    const struct dfile *f = lookup_file(c); /* it may be an attached one */
-
-    return c->lib->api->db_readonly(c->db, "main") == 1 || (f != NULL && f->options.read_only);
-}
-
 int powers_check_function(struct conn *c, const char *function, struct err *e)
 {
     /* The command opens no database read-only by choice, and `dust backup` is also for a user who may only read. */
@@ -51,7 +26,7 @@ int powers_check_function(struct conn *c, const char *function, struct err *e)
     if (powers_only_informs(function)) {
         return DUST_OK;
     }
-    if ((is_opened_read_only(c) && !is_commands_backup) || is_query_only(c)) {
+    if ((admin_is_opened_read_only(c) && !is_commands_backup) || admin_is_query_only(c)) {
         return err_set(e, DUST_REFUSED,
             "%s() can change the cluster or write a file, but this connection is read-only. Use a connection that may "
             "write, or the `dust` command",

@@ -5,6 +5,7 @@
  * | dust_outcome, which may commit an empty      | a connection that may write                 |
  * |   transaction                                |                                             |
  * | Any other function                           | that, and dust_admin (ext/conn/admin.h)     |
+ * | ATTACH of a URI with a member's options      | the same (ext/conn/admin.c)                 |
  * | Recorded SQL, and the programs' arguments    | dust_admin                                  |
  *
  * What is not listed needs the most, so a new function or table is safe from the start. */

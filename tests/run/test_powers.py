@@ -157,3 +157,30 @@ def test_every_function_and_table_on_a_read_only_connection(box):
     member.py("conn.set_authorizer(None)", conn="query_only")
     member.sql("PRAGMA query_only = 0", conn="query_only")
     assert member.one("SELECT dust_checkpoint()", conn="query_only") == member.head()
+
+
+def attach_outcome(program, box, conn="main"):
+    """Tries to begin a cluster by ATTACH, and tells whether that has made a member."""
+    path = box.path(f"attached-{conn}.db")
+    said = answer(program, f"/**/ attach 'file:{path}?vfs=dust&bind={address()}' AS made", conn)
+    assert said.startswith("error") != os.path.exists(path + "-dust"), said
+    return not said.startswith("error")
+
+
+def test_attach_makes_no_member_without_the_powers(box):
+    program = injected(box)
+    program.open("file:data/app.db", conn="uri", uri=True)
+    assert not attach_outcome(program, box, "uri")
+    program.sql("ATTACH 'file:data/other.db?mode=ro' AS other", conn="uri")
+    program.sql(ASK, conn="uri")
+    assert attach_outcome(program, box, "uri")
+
+
+def test_attach_makes_no_member_on_a_read_only_connection(box):
+    member = box.member("a").create()
+    member.open(f"file:{member.path}?mode=ro", conn="mode", uri=True)
+    member.open(f"file:{member.path}", conn="query_only", uri=True)
+    member.sql("PRAGMA query_only = 1", conn="query_only")
+    assert not attach_outcome(member, box, "mode") and not attach_outcome(member, box, "query_only")
+    member.open(f"file:{box.path('own.db')}?vfs=dust&bind={address()}", conn="own", uri=True)
+    assert member.one("SELECT dust_id()", conn="own") == 1
