@@ -20,6 +20,7 @@
 #include "ext/util/sqlite_api.h"
 #include "raft/health/backup_copy.h"
 #include "raft/identity/root.h"
+#include "raft/identity/user_key.h"
 #include "raft/membership/retire.h"
 #include "raft/membership/superseded.h"
 #include "raft/storage/storage.h"
@@ -126,6 +127,16 @@ static bool is_new(const struct keys *given, const struct keys *own)
     return !keys_equal(given, own) || (own->is_local && !given->is_local);
 }
 
+/* Only the owner's start keeps the key. One `sudo dust status` in the middle of an upgrade would otherwise leave this member with
+ * another key than its peers get. */
+static int use_first_key(struct database *db, struct keys *keys, struct err *e)
+{
+    if (user_key_is_for_other_owner(db->path, &(uid_t){0})) {
+        return user_key_for(db->path, &db->report, keys, e);
+    }
+    return begin_keep_keys(db, keys, e);
+}
+
 /* Keys that were given take the place of those it has. A member of a release before 0.9.0 may have none yet. */
 static int use_keys(struct database *db, const struct keys *given, struct node_options *opt, struct err *e)
 {
@@ -145,7 +156,7 @@ static int use_keys(struct database *db, const struct keys *given, struct node_o
             "yet, create one with `dust key FILE`, and restart every member with it",
             db->dir);
     }
-    return rv == DUST_OK && opt->keys.n == 0 ? begin_keep_keys(db, &opt->keys, e) : rv;
+    return rv == DUST_OK && opt->keys.n == 0 ? use_first_key(db, &opt->keys, e) : rv;
 }
 
 static void resume_last_change(struct database *db)

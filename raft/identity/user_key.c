@@ -169,11 +169,22 @@ static void derive_for_owner(uid_t owner, struct keys *keys)
     sodium_memzero(secret, sizeof secret);
 }
 
-int user_key_for(const char *db_path, struct report *warnings, struct keys *out, struct err *e)
+bool user_key_is_for_other_owner(const char *db_path, uid_t *owner)
 {
     OFF_STACK(char, model, DATA_PATH_SIZE);
-    uint8_t secret[KEY_BYTES];
     struct stat st;
+
+    if (stat(placeholder_model(db_path, model), &st) != 0) {
+        return false;
+    }
+    *owner = st.st_uid;
+    return *owner != geteuid();
+}
+
+int user_key_for(const char *db_path, struct report *warnings, struct keys *out, struct err *e)
+{
+    uint8_t secret[KEY_BYTES];
+    uid_t owner;
     int rv;
 
     if (sodium_init() < 0) {
@@ -188,8 +199,8 @@ int user_key_for(const char *db_path, struct report *warnings, struct keys *out,
     keys_set_local(out, secret);
     sodium_memzero(secret, sizeof secret);
 
-    if (stat(placeholder_model(db_path, model), &st) == 0 && st.st_uid != geteuid()) {
-        derive_for_owner(st.st_uid, out);
+    if (user_key_is_for_other_owner(db_path, &owner)) {
+        derive_for_owner(owner, out);
     }
     return rv;
 }

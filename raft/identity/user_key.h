@@ -23,6 +23,7 @@
 
 #include <limits.h>
 #include <stdbool.h>
+#include <sys/types.h>
 
 #include "raft/identity/key.h"
 #include "vfs/util/report.h"
@@ -35,6 +36,9 @@ const char *config_directory(char out[PATH_MAX]);
 
 /* The file need not exist. False: its path is too long. */
 bool user_key_path(char out[PATH_MAX]);
+
+/* Does the database belong to another user than this process's? */
+bool user_key_is_for_other_owner(const char *db_path, uid_t *owner);
 
 /* Gives the key for a new member at `db_path`. `warnings` may be NULL. DUST_OK; DUST_IO, DUST_NOMEM. */
 int user_key_for(const char *db_path, struct report *warnings, struct keys *out, struct err *e);

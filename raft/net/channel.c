@@ -45,7 +45,7 @@
 /* A member that was given a wrong key has kept it, and hears nobody: it is the one that has to say what to do. */
 #define IF_HERE                                                                                                        \
     "If this member has the wrong key, stop every program that has its database open, then open it with keyfile=FILE " \
-    "(or --keyfile FILE), which replaces the `key` file in its state directory"
+    "(or --keyfile FILE), which replaces the key in its state directory"
 
 #define MAGIC "dse1"
 #define AT_KIND 4

@@ -90,6 +90,15 @@ def test_root_and_the_group_start_a_member_later(users):
     assert ann.dust("sql", "SELECT name FROM sqlite_schema", "ann/a.db").split()[-2:] == ["t0", "t61002"]
 
 
+def test_root_leaves_the_first_key_of_an_old_member_to_its_owner(users):
+    ann, _, root = users
+    key = ann.start("ann/a.db")
+    (ann.home / "a.db-dust/key-local").unlink()  # as 0.8.0 has left it
+    root.dust("status", "ann/a.db")
+    ann.dust("status", "ann/a.db")
+    assert secret_in(ann.home / "a.db-dust/key-local") == key
+
+
 def test_the_owner_of_a_database_does_not_get_roots_key(users):
     ann, _, root = users
     root.env["HOME"] = str(ann.home)
