@@ -5,6 +5,7 @@
 struct health_row {
     struct health_line line;
     uint64_t put_ms;
+    uint64_t archived_ms; /* when the member last had an archiver; 0: never */
 };
 
 struct health_table {
@@ -44,9 +45,16 @@ void health_table_put(struct node *n, const struct health_line *line)
     for (unsigned i = 0; row == NULL && i < MAX_MEMBERS; i++) {
         row = node_knows(n, n->health_table->rows[i].line.id) ? NULL : &n->health_table->rows[i];
     }
-    if (row != NULL) {
-        *row = (struct health_row){.line = *line, .put_ms = node_now(n)};
+    if (row == NULL) {
+        return;
     }
+    if ((line->flags & HEALTH_ARCHIVES) != 0 && line->age_ms <= HEALTH_FRESH_MS) {
+        row->archived_ms = node_now(n);
+    } else if (row->line.id != line->id) {
+        row->archived_ms = 0;
+    }
+    row->line = *line;
+    row->put_ms = node_now(n);
 }
 
 bool health_table_last(const struct node *n, raft_id id, struct health_line *out)
@@ -70,4 +78,11 @@ bool health_table_has(const struct node *n, raft_id id, enum health_flag flag)
     const struct health_row *row = find(n, id);
 
     return row != NULL && (row->line.flags & flag) != 0;
+}
+
+bool health_table_has_archived(const struct node *n, raft_id id, uint64_t within_ms)
+{
+    const struct health_row *row = find(n, id);
+
+    return row != NULL && row->archived_ms != 0 && node_now(n) - row->archived_ms <= within_ms;
 }

@@ -23,4 +23,7 @@ bool health_table_fresh(const struct node *n, raft_id id, struct health_line *ou
 /* Did it last say so? A member whose disk is slow can be silent for seconds, so the age does not matter. */
 bool health_table_has(const struct node *n, raft_id id, enum health_flag flag);
 
+/* Has it had an archiver in this time? One that stops in order closes its archiver before its last line. */
+bool health_table_has_archived(const struct node *n, raft_id id, uint64_t within_ms);
+
 #endif

@@ -17,6 +17,7 @@
  * Failure cases
  *   - Another member is behind: the leader waits for it, but for no more than PATIENCE_MS unless it is catching up. It then
  *     gets a snapshot transfer, and erases its own log because of that.
+ *   - A member that archives is down: all wait for it as for an archiver that has died, or its archive would get a gap.
  *   - There is no leader, or one of an older version: the erasure goes on with the next entry.
  *   - The snapshot fails, as when a plain reader holds the checkpoint back: it is tried again, less and less often.
  *   - The process ends: the next start begins again. */
@@ -101,7 +102,7 @@ static bool may_drop(struct node *n, raft_index last)
     bool has_waited = node_now(n) - n->erasure->retired_ms >= PATIENCE_MS;
 
     return n->ticks * TICK_MS >= START_MS && node_is_led(n) && !retention_member_reads(n, last, has_waited) &&
-           archivers_have_read(n, last);
+           archivers_have_read(n, last) && !archivers_await_member(n);
 }
 
 /* Works towards a snapshot that drops the entries up to `last`. */

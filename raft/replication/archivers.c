@@ -18,6 +18,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/health_table.h"
 #include "raft/core/state.h"
 #include "raft/net/health_line.h"
 #include "raft/storage/envelope.h"
@@ -270,6 +271,20 @@ static raft_index last_command(const struct node *n, raft_index index)
         index--;
     }
     return entry != NULL ? index : 0;
+}
+
+bool archivers_await_member(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    struct health_line line;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        if (s->id != n->self.id && !health_table_fresh(n, s->id, &line) &&
+            health_table_has_archived(n, s->id, RETURN_MS)) {
+            return true;
+        }
+    }
+    return false;
 }
 
 bool archivers_have_read(struct node *n, uint64_t index)
