@@ -17,7 +17,7 @@
 #include "vfs/util/file_rights.h"
 #include "vfs/util/tree.h"
 
-#define OR_USE_CLUSTER "To go on with the data from before the pause instead, add `--use cluster`"
+#define OR_USE_CLUSTER "To go on with the data that dust has instead, add `--use cluster`"
 
 /* ---- the directory as a whole ---- */
 
