@@ -91,7 +91,7 @@ endforeach
 fuzz = [
   'address', 'batch', 'bundle', 'channel', 'delta', 'descriptor', 'entry', 'fetch', 'http_url', 'journal', 'key', 'link', 'mark', 'member', 'roster',
   'health_line', 'lock_table', 'snapshot', 'sums', 'termfile', 'wire', 'database_name', 'envelope', 'label', 'listing', 'shape',
-  'messages',
+  'messages', 'shared_rights',
 ]
 foreach name : fuzz
   test(name,
@@ -126,6 +126,7 @@ fuzz_settings = {
   'data_record': files('../tools/run/data_record.c'),
   'invitation': files('../tools/dust/config_file.c', '../tools/setup/dialog.c', '../tools/setup/invitation.c'),
   'option': option_table,
+  'stored_rights': files('../tools/file_replication/stored_rights.c'),
 }
 foreach name, parts : fuzz_settings
   test(name,

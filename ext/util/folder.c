@@ -67,7 +67,7 @@ static int remove_content(const char *path, bool has_been, struct err *e)
         "incoming", "probe", "promise", "sums", "sums-next", "key", "key.new", "key-local", "key-local.new", "options", "options.new", "root",
         "root.new", "archives", "archives.new", "certificate", DATA_LOCAL_FILES, DATA_UNUSED, DATA_PLACEHOLDER,
         (DATA_PLACEHOLDER "-journal"), DATA_SHAPE, (DATA_SHAPE ".new"), DATA_LAST_STOP, DATA_PLAIN_FILES, DATA_REFUSALS,
-        DATA_SPENT_LOG, (DATA_SPENT_LOG ".new"), DATA_VACATED, DATA_SEEN_LOGS,
+        DATA_SPENT_LOG, (DATA_SPENT_LOG ".new"), DATA_VACATED, DATA_SEEN_LOGS, DATA_RIGHTS, (DATA_RIGHTS ".new"),
         DATA_OPENS, DATA_ORIGINAL_HEADER, DATA_ROLLBACK_MODE, DATA_DELETED, DATA_FOLDER_DELETED, FEED_DATABASE_FILES, FEED_STATE_FILE};
     OFF_STACK(char, name, PATH_SIZE + 300);
     struct dir_reader d;

@@ -152,6 +152,7 @@ struct node {
     struct job_queue *jobs;
     struct forward *forward;
     struct health_table *health_table;
+    struct rights_table *rights_table;
     struct archivers *archivers;
     struct catalog *catalog;
     struct renames *renames;
@@ -199,6 +200,7 @@ struct node {
     struct roles *roles;
     struct member_wait *member_wait;
     struct database_cache *database_cache;
+    struct rights_watch *rights_watch;
     struct folder_claims *folder_claims;
     struct event_loop *event_loop;
     struct node_view *last_view; /* under the mutex; api.c */

@@ -182,6 +182,7 @@ static struct task *new_task(struct node *n, struct catalog_row *row)
         t->node = n;
         t->row = row;
         t->place.first = n->db;
+        t->place.node = n;
         t->place.cluster = n->self.cluster;
         t->place.listing = row->listing;
         t->place.saved = row->saved;

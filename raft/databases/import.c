@@ -27,6 +27,7 @@
 #include "raft/core/state.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/placement.h"
+#include "raft/databases/rights_watch.h"
 #include "raft/net/messages.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/proposer.h"
@@ -247,6 +248,7 @@ static int take_file(
     if (rv != DUST_OK) {
         return rv;
     }
+    rights_watch_settle(n, p, true);
     before = unmark_inspect(n->db->base, p->path);
     if (keeps_notes(p, &before)) {
         plain_notes_set_rollback_mode(p->path, before.header[AT_READ_VERSION] != VERSION_WAL);
@@ -284,6 +286,7 @@ static void send_run(struct node *n, struct job *job)
     const char *address;
     raft_id leader = node_leader(n, &address);
 
+    rights_watch_send_news(n);
     if (node_is_leader(n)) {
         (void)proposer_offer(n, call->arg[0], call->bytes, call->len);
     } else if (leader != 0) {

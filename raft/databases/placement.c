@@ -31,6 +31,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/core/rights_table.h"
 #include "raft/databases/file_copy.h"
 #include "raft/databases/vacated.h"
 #include "raft/identity/root.h"
@@ -466,7 +467,8 @@ int placement_remove(struct placement *p, bool keeps_name, struct err *e)
 
 /* ---- creating ---- */
 
-/* Creates the missing directories between the root and the file. They get the owner and the mode of the root. */
+/* Creates the missing directories between the root and the file. They get the rights of the root, and the file's own
+ * rights make up for a private directory on another member (core/database_rights.c). */
 static int make_parents(const struct paths *paths, struct err *e)
 {
     const char *name = paths->own + strlen(paths->root.dir) + 1;
@@ -511,14 +513,19 @@ int placement_make_room(const char *root, const char *name, struct err *e)
 static int make_file(const struct placement *p, struct err *e)
 {
     char journal[LONG_PATH_SIZE];
-    int fd = open(p->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
+    bool stays_private = is_file_store(p->path) || ownership_is_per_database(p->first->path, p->path);
+    int fd;
 
+    if (!stays_private && p->node != NULL && !exists(p->path, "")) {
+        stays_private = rights_table_expect_file(p->node, p->listing.id);
+    }
+    fd = open(p->path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC | O_NOFOLLOW, 0600);
     if (fd < 0) {
         return errno == EEXIST ? DUST_OK : err_sys(e, errno, "cannot create %s", p->path);
     }
 
-    /* A store has files that are more private than the databases. With --data, each database gets its own rights afterwards. */
-    if (is_file_store(p->path) || ownership_is_per_database(p->first->path, p->path)) {
+    /* A store has files that are more private than the databases. A database may get rights of its own afterwards. */
+    if (stays_private) {
         ownership_give(placeholder_model(p->first->path, (char[DATA_PATH_SIZE]){0}), p->path);
     } else {
         ownership_copy(p->first->path, fd);
@@ -900,6 +907,24 @@ int placement_open(struct placement *p, struct err *e)
         return rv;
     }
     return complete(p, paths, owner == OWNER_THIS, e);
+}
+
+bool placement_find(struct placement *p)
+{
+    OFF_STACK(struct paths, paths, 1);
+    enum owner owner;
+
+    if (find_paths(p, paths, NULL) != DUST_OK) {
+        return false;
+    }
+    memcpy(p->path, paths->own, sizeof p->path);
+    memcpy(p->own_path, paths->own, sizeof p->own_path);
+    if (exists(paths->stand_in, "")) {
+        use_stand_in(p, paths);
+    } else if (!has_no_links(paths)) {
+        return false;
+    }
+    return find_owner(p, paths, p->path, &p->label, &owner, NULL) == DUST_OK && owner == OWNER_THIS;
 }
 
 /* Is there nothing left of the earlier database but its data directory? */

@@ -18,6 +18,7 @@
 struct placement {
     /* Given. */
     const struct database *first;
+    struct node *node; /* NULL for an import, whose file gets its rights from no other member */
     struct vid cluster;
     struct listing listing;
     struct vid saved;     /* the version that the file is known to have reached */
@@ -40,6 +41,9 @@ struct placement {
 /* Finds or creates the file and the data directory. DUST_NOTFOUND: only with `must_exist`. DUST_REPLACED: only with
  * `is_alone`; the database can start over with what is at its path (start_over.h). */
 int placement_open(struct placement *p, struct err *e);
+
+/* Finds the file that has this database's label, and changes nothing. False: there is none. */
+bool placement_find(struct placement *p);
 
 /* Says in *e that the file at this path is in the way, and what helps. Returns DUST_EXISTS. */
 int placement_blocked_error(const char *path, struct err *e);

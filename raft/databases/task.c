@@ -8,6 +8,7 @@
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/last_stop.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/databases/rights_watch.h"
 #include "raft/health/backup_copy.h"
 #include "raft/identity/placement_lock.h"
 #include "raft/replication/catalog.h"
@@ -113,6 +114,7 @@ static int open_once(struct task *t)
         rv = place_under_lock(t, placement_open);
     }
     if (rv == DUST_OK) {
+        rights_watch_settle(t->node, &t->place, false);
         rv = hooks->acquire(hooks->ctx, t->place.path, t->place.listing.id, &t->db, &t->e);
     }
     if (rv == DUST_OK) {

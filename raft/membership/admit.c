@@ -29,6 +29,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/rights_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/identity/label.h"
@@ -41,7 +42,6 @@
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
 #include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
@@ -111,7 +111,8 @@ static void hand_down_role(struct node *n, uint64_t boot, raft_id id)
 static void reply_joined(struct node *n, struct requester *a, uint64_t boot, raft_id id)
 {
     const struct heir *heir = find_heir(n->admit, boot);
-    struct ownership_limit limit = ownership_limit_of(n->db->path);
+    uint8_t rights[RIGHTS_RECORD_MAX];
+    size_t rights_len = rights_table_offer(n, rights);
     struct join_reply reply = {.request = a->request,
         .member_id = id,
         .page_size = n->db->page_size,
@@ -119,8 +120,8 @@ static void reply_joined(struct node *n, struct requester *a, uint64_t boot, raf
         .cluster = n->self.cluster.b,
         .cluster_len = sizeof n->self.cluster.b,
         .inherited = heir != NULL ? 1U + heir->role : 0,
-        .mode = limit.mode,
-        .group = limit.group};
+        .rights = rights,
+        .rights_len = (uint32_t)rights_len};
 
     rpc_send(n, a->address, a->from, join_reply_encode(&reply));
 }

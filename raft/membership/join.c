@@ -19,6 +19,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "raft/core/rights_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/bootstrap.h"
@@ -26,7 +27,6 @@
 #include "raft/membership/roles.h"
 #include "raft/net/messages.h"
 #include "raft/transfer/receiver.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/patterns.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
@@ -113,11 +113,11 @@ void join_reply_received(struct node *n, const struct note *note)
         (reply.page_size & (reply.page_size - 1)) != 0) {
         return;
     }
-    ownership_narrow(n->db->path, (struct ownership_limit){.mode = (mode_t)reply.mode, .group = (gid_t)reply.group});
     memcpy(n->self.cluster.b, reply.cluster, 16);
     n->self.id = reply.member_id;
     n->self.page_size = (uint32_t)reply.page_size;
     n->db->origin = n->self.id;
+    rights_table_join(n, reply.rights, reply.rights_len);
     database_set_page_size(n->db, n->self.page_size);
     j->join_index = reply.commit_index;
     if (reply.inherited != 0 && reply.inherited <= 1U + MEMBER_SPARE) {

@@ -227,8 +227,8 @@ struct note join_reply_encode(const struct join_reply *m)
         .num[1] = m->page_size,
         .num[2] = m->commit_index,
         .num[3] = m->inherited,
-        .num[4] = m->mode,
-        .num[5] = m->group,
+        .text = (const char *)m->rights,
+        .text_len = m->rights_len,
         .data = m->cluster,
         .data_len = m->cluster_len,
     };
@@ -242,8 +242,8 @@ struct join_reply join_reply_decode(const struct note *note)
         .page_size = note->num[1],
         .commit_index = note->num[2],
         .inherited = note->num[3],
-        .mode = note->num[4],
-        .group = note->num[5],
+        .rights = (const uint8_t *)note->text,
+        .rights_len = note->text_len,
         .cluster = note->data,
         .cluster_len = note->data_len,
     };

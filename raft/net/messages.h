@@ -52,6 +52,7 @@ enum rpc_kind {
     RPC_READ_LEASE_ANSWER, /* struct read_lease_answer */
     RPC_RETIRE,            /* struct retire_notice */
     RPC_BARRIER,           /* to the leader: add an entry, beyond the index note.num[0] (health/erasure.c) */
+    RPC_RIGHTS,            /* databases/rights_watch.c */
 };
 
 /* A reply that carries only a result code and, unless `text` is NULL, its message. The receiver finds them in note.req,
@@ -236,8 +237,9 @@ struct join_reply {
     uint64_t commit_index;  /* the new member has caught up when it has applied this */
     const uint8_t *cluster; /* the cluster's id */
     uint32_t cluster_len;
-    uint64_t inherited;   /* 1 + the enum member_role of the member that it replaces; 0: none */
-    uint64_t mode, group; /* of the leader's database (ownership_limit_of). Releases before 0.9.0 send the mode 0 */
+    uint64_t inherited;    /* 1 + the enum member_role of the member that it replaces; 0: none */
+    const uint8_t *rights; /* the first database's record (identity/shared_rights.h). Releases before 0.9.0 send none */
+    uint32_t rights_len;
 };
 struct note join_reply_encode(const struct join_reply *m);
 struct join_reply join_reply_decode(const struct note *note);

@@ -14,6 +14,7 @@
 #include "raft/core/state.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/requests.h"
+#include "raft/databases/rights_watch.h"
 #include "raft/health/erasure.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
@@ -128,6 +129,9 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     case RPC_BARRIER:
         erasure_barrier_requested(n, note);
+        break;
+    case RPC_RIGHTS:
+        rights_watch_received(n, h, note);
         break;
     case RPC_HEALTH:
         reports_received(n, h, note);

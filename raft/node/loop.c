@@ -14,6 +14,7 @@
 #include "raft/databases/abandoned.h"
 #include "raft/databases/database_cache.h"
 #include "raft/databases/member_wait.h"
+#include "raft/databases/rights_watch.h"
 #include "raft/databases/seen_logs.h"
 #include "raft/health/clocks.h"
 #include "raft/health/erasure.h"
@@ -215,6 +216,7 @@ static void tick_instance(struct node *n)
     spares_tick(n);
     abandoned_tick(n);
     seen_logs_tick(n);
+    rights_watch_tick(n);
     address_sign_update(&n->event_loop->sign, n);
     reports_tick(n);
     named_locks_publish(n);

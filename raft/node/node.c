@@ -11,6 +11,7 @@
 #include <sys/stat.h>
 
 #include "raft/core/jobs.h"
+#include "raft/core/rights_table.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/replica_parts.h"
 #include "raft/databases/seen_logs.h"
@@ -441,6 +442,7 @@ int node_start(struct node **out, struct database *db, const struct node_options
     n->started_ms = clock_boot_ms();
     starts_load(&n->starts, &n->self);
     seen_logs_load(n);
+    rights_table_load(n);
     db->origin = n->self.id;
     n->replicas->noted = n->self.file_version;
     store_set_durable(db->store, 0, &n->replicas->noted);
@@ -513,6 +515,9 @@ void node_halt(struct node *n)
     /* The thread has ended by itself, as after a failed start. Its state is safe to touch only after the join. */
     if (!is_posted) {
         shut_down(n);
+    }
+    if (n->accepted) {
+        rights_table_save(n);
     }
     folder_claims_release(n);
 }

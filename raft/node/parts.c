@@ -5,11 +5,13 @@
 #include "raft/core/forward.h"
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
+#include "raft/core/rights_table.h"
 #include "raft/databases/database_cache.h"
 #include "raft/databases/folder_claims.h"
 #include "raft/databases/member_wait.h"
 #include "raft/databases/rename_cleanup.h"
 #include "raft/databases/replica_parts.h"
+#include "raft/databases/rights_watch.h"
 #include "raft/databases/seen_logs.h"
 #include "raft/health/condition.h"
 #include "raft/health/erasure.h"
@@ -103,6 +105,7 @@ static const struct node_events events = {
     X(jobs, jobs_new)                                                                                                  \
     X(forward, forward_new)                                                                                            \
     X(health_table, health_table_new)                                                                                  \
+    X(rights_table, rights_table_new)                                                                                  \
     X(archivers, archivers_new)                                                                                        \
     X(catalog, catalog_new)                                                                                            \
     X(renames, renames_new)                                                                                            \
@@ -151,6 +154,7 @@ static const struct node_events events = {
     X(seen_logs, seen_logs_new)                                                                                        \
     X(member_wait, member_wait_new)                                                                                    \
     X(database_cache, database_cache_new)                                                                              \
+    X(rights_watch, rights_watch_new)                                                                                  \
     X(event_loop, loop_new)                                                                                            \
     X(last_view, node_view_new)                                                                                        \
     X(restart, restart_new)                                                                                            \
@@ -206,6 +210,7 @@ void parts_destroy(struct node *n)
     name_records_deinit(n); /* before the catalog, through whose rows they are reached */
     catalog_deinit(n);
     promise_close(&n->promise);
+    rights_table_deinit(n);
     jobs_deinit(n);
     pthread_cond_destroy(&n->cond);
     pthread_mutex_destroy(&n->mutex);

@@ -13,6 +13,7 @@
 
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
+#include "raft/identity/root.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/large_commit.h"
 #include "raft/replication/log_start.h"
@@ -76,6 +77,7 @@ struct io {
     struct reserve *reserve;
     struct put_req *kept_put; /* a snapshot request to cancel when the instance closes */
     int write_code;
+    bool is_log_protected; /* by protect_log */
     uint64_t term_write_ms;     /* how long the last write of the term or the vote took */
     uint64_t allowance_ms;      /* for each step of an election; 0 unless that write was slow */
     uint64_t campaign_after_ms; /* until there is a leader, libraft gets no tick before this */
@@ -339,6 +341,18 @@ static int io_load(struct raft_io *raft_io, raft_term *term, raft_id *voted_for,
     return 0;
 }
 
+/* An added database may be more private than the first. So the log is closed to that one's readers before it has a page of another. */
+static void protect_log(struct node *n, const struct raft_entry *entry)
+{
+    struct envelope v;
+
+    if (!n->io->is_log_protected && entry->type == RAFT_COMMAND &&
+        envelope_read(entry->buf.base, entry->buf.len, &v, NULL) == DUST_OK && v.kind == ENVELOPE_CHUNK &&
+        v.database != 0) {
+        n->io->is_log_protected = root_fix(n->db->path, NULL) == DUST_OK;
+    }
+}
+
 static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const struct raft_entry entries[],
     unsigned n_entries, raft_io_append_cb cb)
 {
@@ -362,6 +376,7 @@ static int io_append(struct raft_io *raft_io, struct raft_io_append *req, const 
     a->begun_us = clock_us();
     for (unsigned i = 0; i < n_entries; i++) {
         a->bytes += entries[i].buf.len;
+        protect_log(n, &entries[i]);
         if (entries[i].type == RAFT_CHANGE) {
             servers_clear_padding(&entries[i].buf); /* a leader appends an entry before it sends it */
         }

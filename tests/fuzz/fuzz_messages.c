@@ -60,7 +60,7 @@ static void check_messages(const struct note *n)
     check_note(n, ROUND_TRIP(lease_state, n), RPC_LEASE_STATE, "nnfnnnnn", lease_slots | TEXT);
     check_note(n, ROUND_TRIP(lease_request, n), RPC_LEASE_REQUEST, "nnnnnnnn", lease_slots);
     check_note(n, ROUND_TRIP(join_request, n), RPC_JOIN, "nbnb---n", REQUEST | TEXT | DATA);
-    check_note(n, ROUND_TRIP(join_reply, n), RPC_JOIN_REPLY, "nnnnnn--", REQUEST | DATA);
+    check_note(n, ROUND_TRIP(join_reply, n), RPC_JOIN_REPLY, "nnnn----", REQUEST | TEXT | DATA);
     check_note(n, ROUND_TRIP(change_request, n), RPC_CHANGE, "nnbb----", REQUEST);
     check_note(n, ROUND_TRIP(removal_notice, n), RPC_REMOVED, "nnn-----", 0);
     check_note(n, ROUND_TRIP(clone_notice, n), RPC_CLONE_DETECTED, "n-------", 0);

@@ -10,6 +10,7 @@
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
 #include "raft/identity/shape.h"
+#include "raft/identity/shared_rights.h"
 #include "raft/identity/start_record.h"
 #include "raft/net/bundle.h"
 #include "raft/net/channel.h"
@@ -1314,6 +1315,37 @@ static void virtual_table_seeds(void)
     text_seeds("virtual_table", definitions);
 }
 
+/* Adds a line for a file with this mode and group, which this member has changed. */
+static void add_rights_line(mode_t mode, uint32_t group, bool has_names, uint64_t member)
+{
+    struct rights_line line = {.has_record = true, .record = {.database = 7, .rights.group = group}, .local.inode = 9};
+
+    acl_from_mode(mode, &line.record.rights.acl);
+    if (has_names) {
+        acl_name_owner(&line.record.rights.acl, 1);
+        acl_name_group(&line.record.rights.acl, 3);
+    }
+    shared_rights_simplify(&line.record.rights);
+    rights_record_count_change(&line.record, member);
+    len += rights_line_write(&line, buf + len);
+}
+
+static void rights_seeds(void)
+{
+    static const char *const stored[] = {
+        "33152 U6 u4:61004 G0 m4 O0", "16832 U7 G5 g0:9 m5 O5 / U7 u5:1 G5 m5 O0", "33188 U6 G4 O4", "33188 U6 O4", NULL};
+
+    text_seeds("stored_rights", stored);
+    for (unsigned has_names = 0; has_names < 2; has_names++) {
+        len = 0;
+        add_rights_line(0640, 1, has_names, 1);
+        add_rights_line(0664, 2, false, 2);
+        add_rights_line(0604, 2, has_names, 2);
+        add_rights_line(0644, 0, false, 3);
+        save("shared_rights");
+    }
+}
+
 /* Keys and nonces that are the same each time. */
 static const char *no_name(void)
 {
@@ -1383,5 +1415,6 @@ int main(int argc, char **argv)
     settings_seeds();
     option_seeds();
     virtual_table_seeds();
+    rights_seeds();
     return 0;
 }

@@ -237,6 +237,54 @@ void acl_narrow_group(struct acl *acl)
     put(acl, ACL_TAG_OTHER, ACL_NO_ID, other);
 }
 
+static bool is_valid_entry(const struct acl_entry *entry)
+{
+    bool is_named = entry->tag == ACL_TAG_NAMED_USER || entry->tag == ACL_TAG_NAMED_GROUP;
+    bool is_plain = entry->tag == ACL_TAG_OWNER || entry->tag == ACL_TAG_GROUP || entry->tag == ACL_TAG_OTHER;
+
+    return entry->rights <= ALL_RIGHTS && (is_named || (is_plain && entry->id == ACL_NO_ID));
+}
+
+bool acl_is_effective(const struct acl *acl)
+{
+    for (const struct acl_entry *entry = acl->entries; entry < acl->entries + acl->n; entry++) {
+        bool is_in_order = entry == acl->entries || entry[-1].tag < entry->tag ||
+                           (entry[-1].tag == entry->tag && entry[-1].id < entry->id);
+
+        if (!is_in_order || !is_valid_entry(entry)) {
+            return false;
+        }
+    }
+    return has_tag(acl, ACL_TAG_OWNER) && has_tag(acl, ACL_TAG_GROUP) && has_tag(acl, ACL_TAG_OTHER);
+}
+
+/* The rights that the list is sure to give those whom another list's entry is about. */
+static unsigned rights_for(const struct acl *acl, const struct acl_entry *wanted)
+{
+    for (const struct acl_entry *entry = acl->entries; entry < acl->entries + acl->n; entry++) {
+        if (entry->tag == wanted->tag && entry->id == wanted->id) {
+            return entry->rights;
+        }
+    }
+    return rights_of_any_group(acl);
+}
+
+void acl_intersect(struct acl *acl, const struct acl *other)
+{
+    const struct acl own = *acl, *both[] = {&own, other};
+
+    acl->n = 0;
+    for (size_t i = 0; i < 2; i++) {
+        for (const struct acl_entry *entry = both[i]->entries; entry < both[i]->entries + both[i]->n; entry++) {
+            put(acl, entry->tag, entry->id, rights_for(&own, entry) & rights_for(other, entry));
+            if (acl->n == ACL_ENTRIES_MAX) {
+                acl_from_mode(0, acl);
+                return;
+            }
+        }
+    }
+}
+
 void acl_name_owner(struct acl *acl, uid_t uid)
 {
     put(acl, ACL_TAG_NAMED_USER, uid, rights_of(acl, ACL_TAG_OWNER));

@@ -74,6 +74,12 @@ mode_t acl_narrowest_mode(const struct acl *acl);
 /* For a file that has another group than the list was meant for. Nobody gets more, whichever of the two groups he is in. */
 void acl_narrow_group(struct acl *acl);
 
+/* Has it the entries of an effective list, in their order? It may be of any origin. */
+bool acl_is_effective(const struct acl *acl);
+
+/* Leaves in `acl` what `other` allows too. Both are effective lists for the same group. A result that is too long admits nobody. */
+void acl_intersect(struct acl *acl, const struct acl *other);
+
 /* For a file that has another owner than this effective list was meant for: gives the owner's rights to `uid` too. */
 void acl_name_owner(struct acl *acl, uid_t uid);
 

@@ -33,6 +33,7 @@
 #define DATA_LAST_STOP "last-stop"
 #define DATA_SPENT_LOG "spent-log"
 #define DATA_SEEN_LOGS "seen-logs"
+#define DATA_RIGHTS "rights"
 #define DATA_VACATED "vacated"
 #define DATA_LATE_ARRIVALS "late-arrivals"
 

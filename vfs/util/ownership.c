@@ -365,12 +365,17 @@ static void change_mode(int fd, mode_t mode)
 }
 
 /* The library in `dust run` is loaded before that has set the scope, and a member that joins has no settings yet. */
+bool ownership_is_in_store(const char *first)
+{
+    return getenv(DATA_SCOPE_VARIABLE) != NULL || access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0;
+}
+
 bool ownership_is_per_database(const char *first, const char *path)
 {
     const char *name = patterns_file_name(first);
 
     return strcmp(name, ".member") == 0 && strncmp(path, first, (size_t)(name - first)) == 0 &&
-           (getenv(DATA_SCOPE_VARIABLE) != NULL || access(DATA_FILE(first, DATA_SETTINGS), F_OK) == 0);
+           ownership_is_in_store(first);
 }
 
 mode_t ownership_limit_new_file(const char *path, mode_t mask)
@@ -418,42 +423,6 @@ void ownership_repeat_chown(const struct stat *before, const struct stat *after,
         ownership_follow(db_path);
     }
     fd_close(fd);
-    errno = saved;
-}
-
-struct ownership_limit ownership_limit_of(const char *db_path)
-{
-    const mode_t for_all = S_IRGRP | S_IROTH;
-    struct ownership_limit limit = {.mode = 0};
-    int saved = errno;
-    OFF_STACK(struct model, m, 1);
-
-    if (!ownership_is_per_database(db_path, db_path) && read_model(db_path, m) &&
-        (acl_narrowest_mode(&m->acl) & for_all) != for_all) {
-        limit = (struct ownership_limit){.mode = S_IFREG | acl_narrowest_mode(&m->acl), .group = m->st.st_gid};
-    }
-    errno = saved;
-    return limit;
-}
-
-void ownership_narrow(const char *db_path, struct ownership_limit limit)
-{
-    int saved = errno, fd = -1;
-    OFF_STACK(struct file_rights, rights, 1);
-    OFF_STACK(char, name, DATA_PATH_SIZE);
-    struct stat st;
-
-    if (limit.mode != 0) {
-        fd = open_to_change(placeholder_model(db_path, name), &st);
-    }
-    if (fd >= 0) {
-        file_rights_read(FD_LINK(fd), &st, rights);
-        acl_from_mode(acl_narrowest_mode(&rights->access) & (limit.mode | S_IRWXU), &rights->access);
-        rights->gid = limit.group;
-        file_rights_set(fd, rights);
-        close(fd);
-        ownership_follow(db_path);
-    }
     errno = saved;
 }
 

@@ -45,6 +45,9 @@ void ownership_copy_exactly(const char *from, int fd);
 /* Under root, gives the new file or directory `to` the owner and group of `from`. It keeps a group that it has inherited. */
 void ownership_give(const char *from, const char *to);
 
+/* Has the member --data? Its store of files then carries the databases' rights. */
+bool ownership_is_in_store(const char *first);
+
 /* Is the path in the directory of a member with --data? A new database there stays private until it gets rights of its own, and not those of the first. */
 bool ownership_is_per_database(const char *first, const char *path);
 
@@ -60,18 +63,6 @@ void ownership_pass_on(const char *from, const char *db_path);
 /* Applies to a database the chown that a program has made on its staging file. It does nothing unless the two had the
  * same owner before, because a user who owns only the staging file must not change the database's group. */
 void ownership_repeat_chown(const struct stat *before, const struct stat *after, const char *db_path);
-
-/* The most that a new member's copy of a database may allow. The mode 0 sets no limit. */
-struct ownership_limit {
-    mode_t mode;
-    gid_t group;
-};
-
-/* The limit that follows from a first database. There is none if everybody may read it, or with --data, where each database gets its own rights. */
-struct ownership_limit ownership_limit_of(const char *db_path);
-
-/* Gives a new member's first database the limit's group, and takes away the rights that go beyond it. */
-void ownership_narrow(const char *db_path, struct ownership_limit limit);
 
 /* This process's, without changing it for a moment as umask() does. */
 mode_t ownership_own_umask(void);
