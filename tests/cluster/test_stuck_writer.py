@@ -1,4 +1,6 @@
 """A writer that keeps others waiting is named, and loses the write lock with an error that says why."""
+import sqlite3
+
 import pytest
 
 from cluster import wait_until
@@ -36,6 +38,22 @@ def test_the_holder_is_named(start):
     assert "process %d" % holder.pid in status["last_error"]
     assert "stuck" not in str(list(status.values())).replace("stuck_writer", "")  # only the log gets the statement
     holder.sql("COMMIT")
+
+
+def test_a_backup_into_a_member_waits_as_a_statement_does(start):
+    """The shell's `.backup` sets no busy timeout on its destination, and gives up at the first SQLITE_BUSY."""
+    waiter, holder, member = start()
+    waiter.open(waiter.path, conn="destination")
+    waiter.sql("PRAGMA busy_timeout = 0", conn="destination")
+    backup = waiter.start("py", conn="destination", arg=None, code="""if True:
+        import sqlite3
+        source, result = sqlite3.connect(":memory:"), []
+        source.execute("CREATE TABLE restored(x)")
+        source.backup(conn, progress=lambda status, *_: result.append(status))""")
+    member.again(conn="status")
+    wait_until("it waits", lambda: "writers are waiting" in str(member.sql("SELECT * FROM dust_status", conn="status")))
+    holder.sql("ROLLBACK")
+    assert waiter.get(backup) == [sqlite3.SQLITE_DONE]
 
 
 @pytest.mark.parametrize("option", ["idle_timeout", "lock_timeout"])

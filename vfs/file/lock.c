@@ -329,6 +329,12 @@ static const char *no_turn(int code)
     }
 }
 
+/* Only a backup into this database writes without a statement, so that no hook can wait for it. */
+static bool is_backup_into(const struct dfile *f)
+{
+    return f->conn != NULL && !statements_any_is_running(f->lib, f->conn);
+}
+
 /* Will SQLite try again when it is told that the database is locked? Without a busy handler it does not, and nobody
  * would come for the turn. One that waits is asked once: when its time is up later, the lease has to run out. Where the
  * hook is not at work, all have a place that they keep: it is what a program has that tries again by itself. */
@@ -337,7 +343,7 @@ static bool comes_back(struct dfile *f)
     if (file_in_transaction(f)) {
         return false;
     }
-    if (!f->hooked || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
+    if ((!f->hooked && !is_backup_into(f)) || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
         return true;
     }
     f->waits = f->waits || f->busy(f->busy_arg) != 0;
