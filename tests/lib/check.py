@@ -45,7 +45,7 @@ SHORT_TIER = ("This builds dust with assertions, and runs the quick linters and 
 class Check:
     def __init__(self, plan: check_plan.Plan, seed: int) -> None:
         self.plan, self.seed = plan, seed
-        self.builds = [Build.named(name) for name in plan.builds]
+        self.builds = [Build.named(name, plan.has_old_tests) for name in plan.builds]
         self.results: list[Result] = []
         self.steps: list[str] = []
         self.quiet_tests: list[tuple[Build, list[str]]] = []

@@ -39,7 +39,7 @@ def python_functions(root: Path) -> dict[str, str]:
 
 def _tiers_of(test: str, marks: Sequence[str] = ()) -> set[str]:
     return {"soak" if tier in check_tiers.SOAK else tier for tier, builds in check_tiers.TIER_SUITES.items()
-            for build in builds if build != "compatibility" and check_tiers.runs(tier, build, test, marks)
+            for build in builds if tier != check_tiers.WITH_OLD_TESTS and check_tiers.runs(tier, build, test, marks)
             } - {"rest", "second"}
 
 
@@ -59,7 +59,8 @@ def audit_python(functions: Mapping[str, str], cases: Sequence[Case]) -> tuple[s
         if place not in in_tier["full"] and place not in in_tier["soak"]:
             findings.append(f"{place}: {name} is in no tier. It must be in a file test_*.py of a suite that "
                             "tests/lib/check_tiers.py lists, and no later function may have its name")
-    in_parts = [entry for part in check_tiers.SOAK.values() for entry in part.entries if entry.startswith("tests/")]
+    in_parts = [entry for name, part in check_tiers.SOAK.items() if name != check_tiers.WITH_OLD_TESTS
+                for entry in part.entries if entry.startswith("tests/")]
     for entry in [*check_tiers.smoke_list(), *check_tiers.SOAK_ONLY, *check_tiers.ON_RELEASE_BUILD, *in_parts,
                   *(entry for entry in check_tiers.SECOND_TIER + check_tiers.FIRST_TIER_TOO if "tests/" in entry)]:
         if not any(case.id.startswith(entry) and check_tiers.is_named(case.id, [entry]) for case in cases):

@@ -21,7 +21,6 @@ OPTIONS = {
     "cowsql": ["-Db_ndebug=false", "-Doptimization=1", "-Ddebug=false", "-Dbench=false", "-Dwerror=true"],
     "asan": [*SANITIZED, "-Db_sanitize=address,undefined"],
     "tsan": [*SANITIZED, "-Db_sanitize=thread"],
-    "compatibility": [*WITH_ASSERTIONS, "-Dwerror=true"],
 }
 RUNTIMES = {"asan": "libasan.so", "tsan": "libtsan.so"}
 SANITIZER_SLOW = 4  # DUST_SLOW
@@ -48,15 +47,16 @@ class Build:
     path: Path
     prefix: list[str] = field(default_factory=list)  # for the command lines of its programs
     is_scaled_down: bool = True  # if it has assertions
+    has_old_tests: bool = False  # it is tested with the last release's tests
 
     @staticmethod
-    def named(name: str) -> "Build":
-        return Build(name, ROOT / ("build" if name == "normal" else f"build-{name}"))
+    def named(name: str, has_old_tests: bool = False) -> "Build":
+        return Build(name, ROOT / ("build" if name == "normal" else f"build-{name}"), has_old_tests=has_old_tests)
 
     @property
     def tests_root(self) -> Path:
         """The tree with its Python tests."""
-        return self.path / "last-release" if self.name == "compatibility" else ROOT
+        return self.path / "last-release" if self.has_old_tests else ROOT
 
     @property
     def scale(self) -> str:
@@ -79,7 +79,7 @@ class Build:
 
     def configure(self) -> bool:
         options = OPTIONS[self.name]
-        if self.name == "compatibility" and not shell("dust_unpack_last_release", str(self.tests_root)):
+        if self.has_old_tests and not shell("dust_unpack_last_release", str(self.tests_root)):
             return False
         if self.name == "cowsql":
             fetched = subprocess.run([ROOT / "tools/dev/fetch-cowsql"], stdout=subprocess.PIPE, text=True)

@@ -49,8 +49,12 @@ class Plan:
     only: dict[str, list[str]] | None = None  # the tests of each build, if not all are to run
 
     @property
+    def has_old_tests(self) -> bool:
+        return self.tier == check_tiers.WITH_OLD_TESTS
+
+    @property
     def has_new_seeds(self) -> bool:
-        return self.tier in SOAK and SOAK[self.tier].build != "compatibility"
+        return self.tier in SOAK and not self.has_old_tests
 
     def includes(self, build: str, test: str, marks: Sequence[str] = ()) -> bool:
         if suite_of(test) not in self.builds.get(build, []):

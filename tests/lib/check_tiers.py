@@ -21,8 +21,6 @@ BUILD_SUITES = {
     "cowsql": ["unit"],  # only COWSQL_TEST
     "asan": ["unit", "fuzz", "sql", "cluster", "attach", "run", "http", "archive", "changes", "faults"],
     "tsan": ["unit", "fuzz", "cluster", "attach", "faults"],
-    # It runs the last release's version of these.
-    "compatibility": ["sql", "cluster", "command", "run", "http", "archive", "changes"],
 }
 # Under a sanitizer, these suites run only their tests with the mark "sanitize".
 PARTLY_SANITIZED = ["cluster", "attach", "run", "faults"]
@@ -140,9 +138,9 @@ class Part(NamedTuple):
 
 _parts = configparser.ConfigParser(defaults={"except": ""})
 _parts.read(TESTS / "soak.ini")
-SOAK = {name: Part(part["build"], part["tests"].split(),
-                   read_list(TESTS / "corrected.txt") if part["build"] == "compatibility" else part["except"].split())
+SOAK = {name: Part(part["build"], part["tests"].split(), part["except"].split())
         for name, part in _parts.items() if name != _parts.default_section}
+WITH_OLD_TESTS = "compatibility"  # this part's entries name tests of the last release
 TIERS = {"short": is_short, "rest": is_rest, "second": is_second, "full": is_full}
 
 # The suites in which each tier and part has tests, so that no other is built or collected.

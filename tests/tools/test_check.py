@@ -1,6 +1,5 @@
 """tools/check: what its arguments select, how it schedules the tests, and how it sets a build up."""
 import os
-import re
 import subprocess
 import sys
 
@@ -56,15 +55,16 @@ def test_arguments_select_whole_suites(args, builds, lint):
 
 
 @pytest.mark.parametrize("test, marks, short, rest, second, parts", [
-    (IN_SMOKE_LIST, [], "assert", "", "", "compatibility-cluster release-cluster"),
-    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "", "compatibility-cluster release-cluster asan-cluster tsan"),
-    (ORDINARY, [], "", "assert", "", "compatibility-cluster release-services asan-services"),
-    (ORDINARY, ["quiet"], "", "", "assert", "compatibility-cluster release-services asan-services"),
-    ("tests/http/test_new.py::test_it", [], "", "", "assert", "compatibility release-services asan-services"),
+    (IN_SMOKE_LIST, [], "assert", "", "", "release-cluster"),
+    (IN_SMOKE_LIST, ["sanitize"], "assert", "", "", "release-cluster asan-cluster tsan"),
+    (ORDINARY, [], "", "assert", "", "release-services asan-services"),
+    (ORDINARY, ["quiet"], "", "", "assert", "release-services asan-services"),
+    ("tests/http/test_new.py::test_it", [], "", "", "assert", "release-services asan-services"),
     ("tests/faults/test_faults.py::test_mixed[3]", [], "", "assert", "", "explore release-cluster"),
     ("tests/faults/test_faults.py::test_mixed[5]", [], "", "", "assert", "explore release-cluster"),
-    ("tests/docs/test_examples.py::test_it", [], "assert", "", "normal", "release-programs"),
-    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "", "compatibility release-services asan-sql"),
+    ("tests/docs/test_examples.py::test_it", [], "assert", "", "normal", "compatibility release-programs"),
+    ("tests/docs/test_reference.py::test_it", [], "assert", "", "normal", "release-programs"),
+    ("tests/sql/test_through_view_old.py::test_it", [], "", "", "", "release-services asan-sql"),
     ("tests/packages/test_deb.py::test_it", [], "", "", "", "packages"),
     ("tests/packages/test_static.py::test_it", [], "", "", "", "static"),
     ("tests/packages/test_static.py::test_passes_the_suite[run]", [], "", "", "", "static-run"),
@@ -121,11 +121,10 @@ def test_debian_13_runs_the_short_tier_the_whole_lint_and_the_suites_that_depend
     assert "chromium" in check_packages.needed(suites)
 
 
-def test_every_excuse_for_a_test_of_the_last_release_has_a_reason():
-    lines = (ROOT / "tests/corrected.txt").read_text().splitlines()
-    with_reason = [match[1] for line in lines
-                   if (match := re.fullmatch(r"(tests/\S+\.py::.+?)  # (corrected|wording|internal): .+", line))]
-    assert with_reason == check_tiers.SOAK["compatibility"].left_out
+def test_only_one_part_runs_the_tests_of_the_last_release():
+    assert [part for part in check_plan.PARTS if plan_of("soak " + part).has_old_tests] == ["compatibility"]
+    assert Build.named("assert", has_old_tests=True).tests_root == ROOT / "build-assert/last-release"
+    assert Build.named("assert").tests_root == ROOT
 
 
 def test_the_manual_lists_every_part_of_the_soak_tier():

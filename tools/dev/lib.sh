@@ -290,8 +290,7 @@ dust_unpack_last_release() {
     git -C "$dust_root" cat-file -e "$dust_last_release^{commit}" ||
         dust_die "this copy lacks the last release, commit $dust_last_release. Run: git fetch --unshallow"
     rm -rf "$1"
-    # A clone, because its tests build still earlier releases from its history.
-    git clone --quiet --shared --no-checkout "$dust_root" "$1" &&
-        git -C "$1" checkout --quiet --detach "$dust_last_release" &&
+    mkdir -p "$1" &&
+        git -C "$dust_root" archive "$dust_last_release" | tar -x -C "$1" &&
         ln -s "$dust_root/build" "$1/build"
 }
