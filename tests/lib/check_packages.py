@@ -17,7 +17,7 @@ BY_SUITE = {
     "cluster": ["e2fsprogs"],
     "deploy": ["ca-certificates"],
     "faults": ["python3-dev"],
-    "run": ["busybox-static", "rsync", "restic", "strace", "zstd"],
+    "run": ["busybox-static", "rsync", "restic", "strace", "xz-utils", "zstd"],
 }
 
 # For the tests of the suite "clients" that are not in the smoke list.
@@ -90,7 +90,7 @@ def needed(plan: Plan) -> list[str]:
     if "clients" in suites and is_whole:
         packages += HEAVY_CLIENTS
     if is_whole and "archive" in suites:
-        packages += ["libfaketime", "openssl"]
+        packages += ["iproute2", "libfaketime", "openssl", "xz-utils"]
     if is_whole and "run" in suites:
         packages += ["curl", "git", "iproute2", "jq", "python3-pyqt5.qtsql", "libqt5sql5-sqlite", "s6"]
     if _has_quiet_applications(plan):
