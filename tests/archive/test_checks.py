@@ -2,16 +2,15 @@
 import json
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
 import fake_s3 as s3_module
-import old_release
+import stored
 from backups import (archive_once, archiver, attempt, dust, folder_of, insert, not_restored, objects, refused, report,
                      table_member, values, wait_archived)
-from cluster import child_env, plain, wait_until
+from cluster import wait_until
 
 URL = "s3://b/p"
 OFTEN = ["--snapshot-every", "2s"]  # a check every half second, but no snapshot while nothing is written
@@ -137,24 +136,14 @@ def test_a_server_that_lists_no_sizes(box, fake_s3, monkeypatch):
     assert values(box, URL) == [0, 1, 2]
 
 
-def test_an_archive_without_tallies_is_checked_and_its_version_reads_the_result(box, url):
-    def old_dust(*args):
-        return subprocess.check_output([old_release.built("0.3.0", "dust"), *args], env=child_env(), text=True)
-
-    a = table_member(box)
-    for value in range(4):
-        insert(a, value)
-        old_dust("archive", a.path, "--to", url, "--once")
-    archive_once(a, url)
-    assert len(objects(url, "/snapshots/")) == 1
-    os.remove(folder_of(url) / objects(url, "/log/")[2])
+def test_an_archive_without_tallies_is_checked(box, only_loopback):
+    stored.unpack("0.3.0", "generations", box.dir)
+    url, a = "file://" + box.path("archive"), box.member("a", path=box.path("b/data/app.db")).again()
+    os.remove(folder_of(url) / objects(url, "0002/log/")[2])
     running = archiver(box, a, url).says("a restore would work again")
-    wait_archived(a, url)
-    assert "uploading" in old_dust("sql", "SELECT * FROM dust_archives", a.path)
-    insert(a, 4)
+    insert(a, 5)
     running.stop()
-    old_dust("restore", url, box.path("old.db"))
-    assert plain(box.path("old.db"), "SELECT count(*) FROM t") == [(5,)]
+    assert values(box, url) == list(range(6))
 
 
 def test_a_key_file_that_has_gone_or_changed(box, url):

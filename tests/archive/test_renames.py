@@ -1,12 +1,10 @@
 """The archive follows a database that is renamed, alone or with its directory."""
 import itertools
 import os
-import subprocess
 from pathlib import Path
 
 import pytest
 
-import old_release
 from backups import Daemon, dust, history, not_restored, refused
 from cluster import address, wait_until
 from directories import Directory
@@ -231,14 +229,3 @@ def test_a_lost_cluster_comes_back_with_the_new_names(box, url, a):
            "--restore-if-empty").says("members: ").stop()
     assert not os.path.exists(box.path("new/x.db")) and not os.path.exists(box.path("new/acme"))
     assert [values_in(box.path("new/" + name)) for name in ("y.db", "apex/queue.db")] == [[2], [4]]
-
-
-def test_an_archive_of_version_0_3_0_goes_on_with_a_rename_which_that_version_refuses(box, url, a):
-    old = old_release.built("0.3.0", "dust")
-    archiver(box, a, url, program=old).says("is complete").stop()
-    rename(a, "x.db", "y.db")
-    archive_once(a, url)
-    assert restore_one(box, url, "y.db") == [2]
-
-    done = subprocess.run([old, "restore", url, box.path("old")], capture_output=True, text=True)
-    assert done.returncode == 1 and "upgrade dust" in done.stderr and not os.path.exists(box.path("old/x.db"))

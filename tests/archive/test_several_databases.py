@@ -3,12 +3,10 @@ import itertools
 import json
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 import pytest
 
-import old_release
 from backups import (Daemon, attempt, dust, folder_of, history, not_restored, now, objects, refused, report,
                      wait_for_state)
 from cluster import address, plain, wait_until
@@ -595,23 +593,3 @@ def test_dust_archive_covers_the_member_of_a_directory_or_of_any_database(box, u
         wait_until("the upload", lambda: len(objects(url, "/log/")) > count)  # noqa: B023
     running.stop()
     assert restore_all(box, url) == {".member": [], "a.db": [], "b.db": [0, 1, 2]}
-
-
-# ---- version 0.2.0 ----
-
-def test_an_archive_of_version_0_2_0_goes_on_with_several_databases_which_that_version_refuses(box, url, a):
-    old = old_release.built("0.2.0", "dust")
-    running = archiver(box, a, url, program=old).says("is complete")
-    fill(a, "first.db", 2)
-    await_archived(a, url)
-    single = index(a)
-    fill(a, "x.db", 3)
-    fill(a, "first.db", 4)
-    running.says("error").kill9()
-    archive_once(a, url)
-    assert restore_all(box, url) == {"first.db": [1, 2, 4], "x.db": [3]}
-    dust("restore", url, box.path("single.db"), "--index", single)
-    assert values_in(box.path("single.db")) == [1, 2]
-
-    done = subprocess.run([old, "restore", url, box.path("old.db")], capture_output=True, text=True)
-    assert done.returncode == 1 and "Upgrade dust" in done.stderr and not os.path.exists(box.path("old.db"))

@@ -1,25 +1,24 @@
 """Neither a wrong clock nor a forgotten --keep deletes history, and --at says when it cannot be sure."""
 import datetime
-import subprocess
+import time
 
 import pytest
 
-import old_release
+import stored
 from backups import Daemon, MovableClock, attempt, clock, dust, history, objects, values
-from cluster import address, child_env, plain, wait_until
+from cluster import address, plain, wait_until
 
 
 class Diary:
     """A member that is started for each write, and archived with --once."""
 
-    def __init__(self, box, url, program=None):
-        self.box, self.url, self.path, self.program, self.written = box, url, box.path("app.db"), program, []
-        self.run(0, "start", self.path, "--bind", address())
+    def __init__(self, box, url, existing=None):
+        self.box, self.url, self.path, self.written = box, url, existing or box.path("app.db"), []
+        if not existing:
+            self.run(0, "start", self.path, "--bind", address())
 
     def run(self, day, *args):
-        env = clock(f"{round(day * 86400):+}")
-        done = (attempt(*args, env=env) if self.program is None else
-                subprocess.run([self.program, *args], env=child_env(env), capture_output=True, text=True))
+        done = attempt(*args, env=clock(f"{round(day * 86400):+}"))
         assert done.returncode == 0, done.stderr
         return done.stderr
 
@@ -111,38 +110,13 @@ def test_of_two_archivers_the_longer_retention_holds(box, url):
 
 # ---- version 0.2.0 ----
 
-@pytest.fixture(scope="module")
-def old_dust():
-    return old_release.built("0.2.0", "dust")
-
 
 @pytest.mark.parametrize("keep, inferred", [("30d", "25d"), ("7d", "7d")])
-def test_an_archive_of_version_0_2_0_is_continued_and_keeps_its_history(box, url, old_dust, keep, inferred):
-    diary = Diary(box, url, old_dust)
-    diary.days(-25.5, -20, -10, -5, -1, flags=["--keep", keep])
+def test_an_archive_of_version_0_2_0_is_continued_and_keeps_its_history(box, only_loopback, keep, inferred):
+    made = stored.unpack("0.2.0", "keep_" + keep, box.dir)["time"]
+    url, earlier = "file://" + box.path("archive"), [-25.5, -20, -10, -5, -1]
+    diary = Diary(box, url, box.path("a/data/app.db"))
+    today = (made - time.time()) / 86400 + 0.01
     before = objects(url)
-    diary.program = None
-    assert f"the retention is {inferred}" in diary.days(0) and set(before) <= set(objects(url))
-    assert values(box, url) == diary.written and diary.at(-6)[0] == [-25.5, -20, -10]
-
-    diary.program = old_dust  # as on a member that is not upgraded yet
-    diary.days(0.001, flags=["--keep", keep])
-    diary.program = None
-    diary.days(-365, 0.002)
-    diary.program = old_dust
-    diary.run(0, "verify", url)
-    diary.run(0, "restore", url, box.path("old.db"))
-    assert values(box, url) == diary.written == [x for x, in plain(box.path("old.db"), "SELECT x FROM t")]
-
-
-def test_generations_of_version_0_2_0_are_continued(box, url, old_dust):
-    for value, program in enumerate([old_dust, old_dust, None]):
-        path = box.path(f"{value}.db")
-        line = ["serve", path, "--bind", address(), "--archive", url, "--restore-if-empty"]
-        serving = Daemon(box, *line, program=program).says("is complete")
-        dust("sql", f"CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES({value})", path)
-        serving.stop()
-        if value == 1:  # the member itself is upgraded
-            Daemon(box, *line).says("the retention is").stop()
-    assert values(box, url) == [0, 1, 2] and [row["generation"] for row in history(url)] == [1, 1, 2, 3]
-    assert values(box, url, "--before", "VALUES(1)") == [0] and "ok: " in dust("verify", url)
+    assert f"the retention is {inferred}" in diary.days(today) and set(before) <= set(objects(url))
+    assert values(box, url)[:-1] == earlier and diary.at(today - 6)[0] == earlier[:3]

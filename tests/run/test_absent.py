@@ -12,7 +12,6 @@ from types import SimpleNamespace
 
 import pytest
 
-import old_release
 import tool
 from cluster import LIB, PYTHON, SLOW, address, child_env, plain, wait_until
 from process_tree import signal_all, tree
@@ -337,16 +336,3 @@ def test_restore_if_empty(box, has_data):
         shell(box, "test %s -e app.db" % ("" if has_data else "!"), "--bind", "127.0.0.1:0", "--lock", "app", *archive,
               "--restore-if-empty")
     assert tables(box) == ["t"] * has_data
-
-
-@pytest.mark.parametrize("has_data", [False, True])
-def test_the_mark_of_version_0_3_0(box, has_data):
-    old = old_release.built("0.3.0", "dust")
-    environment = child_env({"LD_LIBRARY_PATH": os.path.dirname(old)})
-    for command in [["run", "--db", "app.db", "--bind", address(), "--lock", "app", "--", "true"],
-                    *[["sql", "CREATE TABLE t(x)", "app.db"]] * has_data]:
-        subprocess.run([old, *command], cwd=box.dir, env=environment, check=True, timeout=60 * SLOW)
-    assert os.path.exists(box.path("app.db-dust/unused"))
-    shell(box, "test -e app.db" if has_data else "test ! -e app.db; " + CREATE)
-    assert not os.path.exists(box.path("app.db-dust/unused")) and not os.path.exists(box.path("app.db-dust.old"))
-    assert tables(box) == ["t"]

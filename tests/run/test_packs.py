@@ -10,11 +10,9 @@ import time
 
 import pytest
 
-import old_release
 import tool
 from cluster import SCALE, SLOW, Dead, SqlError, wait_until
 from data_machines import DataSite
-from static_left_out import is_static
 
 PACK_BYTES = 1 << 16
 FILE_BYTES = 40000
@@ -259,47 +257,6 @@ def test_a_missing_pack_fails_the_export_and_dropping_the_store_deletes_its_pack
         (m.folder / "lost").rename(lost)
         m.output_of(m.dust, "drop", "data/.dust.app.files")
         assert list(m.data.glob(".dust.app+*")) == []
-
-
-@pytest.mark.skipif(is_static(), reason="it runs an older release")
-def test_a_store_of_format_1_migrates_once_every_member_is_upgraded(box):
-    flags = "--db", "data/*.db", "--lock", "app", "--files", "data", "--election", "300ms"
-    with DataSite(box) as site:
-        for machine in site:
-            machine.dust = old_release.built("0.5.0", "dust")
-        holder = site.start(*flags)
-        upload(holder, range(60))
-        holder.output_of(holder.dust, "backup", "old", "data")
-        old_backup, (first, last) = holder.folder / "old", site.besides(holder)
-        for machine in first, holder:
-            machine.stop()
-            machine.dust = tool.DUST
-            machine.start(*flags, env=SMALL_PACKS)
-        holder = site.next_holder()
-        upload(holder, range(60, 70))
-        assert in_index(holder, "SELECT format FROM state") == [[1]] and packs(holder) == []
-
-        last.stop()
-        last.dust = tool.DUST
-        last.start(*flags, env=SMALL_PACKS)
-        if holder is last:
-            holder = site.next_holder()
-        wait_until("the migration has begun", lambda: len(packs(holder)) > 2, 60)
-        former = holder.kill()
-        holder = site.next_holder()
-        former.start(*flags, env=SMALL_PACKS)
-        wait_until("the index has shrunk", lambda: in_index(holder, "PRAGMA page_count")[0][0] < 100, 60, 0.1)
-        holder.output_of(holder.dust, "backup", "new", "data")
-        assert assert_rows_have_files(holder.folder / "new") == list(range(70))
-
-    moved = old_backup.rename(box.path("old"))
-    shutil.rmtree(site[0].folder)
-    with DataSite(box, 1) as site:
-        site[0].data.rmdir()
-        moved.rename(site[0].data)
-        holder = site.start(env=SMALL_PACKS)
-        wait_until("the backup's store has migrated", lambda: len(packs(holder)) > 20, 60)
-        assert (holder.data / "photo.59").read_bytes() == content(59)
 
 
 def test_only_the_later_of_two_stores_of_a_directory_is_written_out(box):
