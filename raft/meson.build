@@ -120,7 +120,7 @@ dustraft_sources = files(
   'membership/contacts.c',
   'membership/committed.c',
   'membership/divergence.c',
-  'membership/features.c',
+  'membership/versions.c',
   'membership/http_urls.c',
   'membership/bootstrap_wait.c',
   'membership/join.c',

@@ -267,8 +267,6 @@ if get_option('b_sanitize') == 'none'
     'read_lease_publish',
     # sim/tenants_history.c
     'store_open',
-    # sim/upgrade.c
-    'release_own', 'features_all', 'renames_apply',
   ]
   wraps = []
   foreach name : wrapped
@@ -280,7 +278,7 @@ if get_option('b_sanitize') == 'none'
     'sim/alone.c', 'sim/bootstrap.c', 'sim/cells.c', 'sim/coverage.c', 'sim/statements.c', 'sim/thread_locals.c',
     'sim/churn.c', 'sim/client.c', 'sim/faults.c', 'sim/files.c', 'sim/filevfs.c', 'sim/history.c', 'sim/jobs.c', 'sim/loop.c',
     'sim/locks.c', 'sim/machine.c', 'sim/net.c', 'sim/node_sim.c', 'sim/ondisk.c', 'sim/points.c', 'sim/posix.c', 'sim/sched.c', 'sim/world.c',
-    'sim/leases.c', 'sim/tenants.c', 'sim/tenants_history.c', 'sim/upgrade.c', 'sim/waiting.c',
+    'sim/leases.c', 'sim/tenants.c', 'sim/tenants_history.c', 'sim/waiting.c',
     include_directories: root,
     # Files of the log that are soon full, so that they are used again; all writers are waited for, mostly in vain; and two
     # commits are a row.

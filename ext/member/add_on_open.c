@@ -258,7 +258,7 @@ int add_on_open_join_beside(struct opening *op, struct err *e)
         return rv;
     }
     if (op->first_name[0] == '\0') {
-        return DUST_NOTFOUND; /* a leader of 0.2.0 names no file. Any other refusal is repeated for the file itself */
+        return DUST_NOTFOUND; /* the refusal is repeated for the file itself */
     }
     choose_first(op, op->first_name);
     return strcmp(op->first, op->name) == 0 ? DUST_NOTFOUND : add_on_open_follow_redirect(op, e);

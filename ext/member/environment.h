@@ -5,8 +5,7 @@
  *
  * A file must never join as a copy of a database with another name: emptying a test database
  * would empty production. So the patterns go to the leader with the join. If they match its file too, and the names
- * differ, it answers with the name to join with (raft/membership/admit.c). A leader of version 0.2.0 refuses instead,
- * and one of 0.1.0 does not check. */
+ * differ, it answers with the name to join with (raft/membership/admit.c). */
 #ifndef DUST_EXT_ENVIRONMENT_H
 #define DUST_EXT_ENVIRONMENT_H
 

@@ -14,7 +14,7 @@
 #include "vfs/util/off_stack.h"
 
 #define FILE_NAME "options"
-#define NEWER "0.3:"
+#define OLD_PREFIX "0.3:"
 #define TEXT_MAX (OPTIONS_MAX * (OPTION_NAME_MAX + OPTION_VALUE_MAX))
 
 /* Applies one NAME=VALUE line of the file, unless the name is unknown or *o has that option from another source. */
@@ -28,7 +28,7 @@ static int parse_line(char *line, struct start_options *o, struct err *e)
         return err_set(e, DUST_CORRUPT, "a line is not NAME=VALUE");
     }
     *value++ = '\0';
-    opt = option_named(strncmp(line, NEWER, strlen(NEWER)) == 0 ? line + strlen(NEWER) : line);
+    opt = option_named(strncmp(line, OLD_PREFIX, strlen(OLD_PREFIX)) == 0 ? line + strlen(OLD_PREFIX) : line);
     if (opt != NULL && opt->scope == SCOPE_KEPT && o->source[opt - option_table] == SOURCE_DEFAULT) {
         rv = option_parse(opt, FORM_PARAMETER, value, o, e);
         o->source[opt - option_table] = SOURCE_KEPT;
@@ -80,10 +80,7 @@ static size_t format(const struct start_options *o, char text[TEXT_MAX])
         const struct member_option *opt = &option_table[i];
 
         if (opt->scope == SCOPE_KEPT && o->source[i] != SOURCE_DEFAULT) {
-            bool is_newer = opt == option_named("transactions") && o->db.transactions == TRANSACTIONS_AUTO;
-
-            n += (size_t)snprintf(
-                text + n, TEXT_MAX - n, "%s%s=%s\n", is_newer ? NEWER : "", opt->name, option_text(opt, o, value));
+            n += (size_t)snprintf(text + n, TEXT_MAX - n, "%s=%s\n", opt->name, option_text(opt, o, value));
         }
     }
     return n;

@@ -9,7 +9,7 @@
  *   It cannot be read    The connection is refused: it might record SQL text or read stale data against the user's
  *                        will.
  *   An unknown name      The line is skipped. A later version of dust may have written it.
- *   A newer value        Version 0.2.0 would refuse it. So "0.3:" stands before the name, and that version skips it.
+ *   An older file        Releases before 0.9.0 put "0.3:" before one name. That prefix is ignored.
  *
  * Any thread. */
 #ifndef DUST_EXT_MEMBER_KEPT_H

@@ -33,10 +33,6 @@ static int ask(sqlite3 *db, enum archive_call which, const struct pack *request,
     *answer = (struct unpack){.bad = true};
     rv =
         h != NULL ? call_member(h, lookup_file(c), CALL_FUNCTION, &archive_calls[which], &args, rows, e) : no_member(e);
-    if (rv == DUST_VERSION || rv == DUST_MISUSE) { /* version 0.1.0 takes the argument for a malformed one */
-        return err_set(e, DUST_VERSION,
-            "the process that hosts the member runs a version of dust that cannot archive. Upgrade and restart it");
-    }
     if (rv == DUST_OK && rows->n == 1) {
         *answer = cell_get_blob(&rows->cells[0]);
     }

@@ -34,15 +34,14 @@ void archive_pack_cursor(struct pack *k, const struct log_cursor *cursor)
     pack_uint(k, cursor->is_shared, 1);
 }
 
-/* Decodes a position in the log. An archiver that knows only of one database sends less. */
-static bool unpack_cursor(struct unpack *k, struct log_cursor *cursor, bool *is_old)
+/* Decodes a position in the log. */
+static bool unpack_cursor(struct unpack *k, struct log_cursor *cursor)
 {
     cursor->index = unpack_uint(k, 8);
     unpack_id(k, &cursor->head);
     cursor->chunk = (uint32_t)unpack_uint(k, 4);
     cursor->pending = unpack_uint(k, 8);
-    *is_old = k->left == 0;
-    cursor->is_shared = !*is_old && unpack_uint(k, 1) != 0;
+    cursor->is_shared = unpack_uint(k, 1) != 0;
     return !k->bad;
 }
 
@@ -64,8 +63,8 @@ bool archive_unpack_version(struct unpack *k, struct node_version *version)
     unpack_id(k, &version->id);
     version->index = unpack_uint(k, 8);
     version->time_us = unpack_uint(k, 8);
-    version->database = k->left != 0 ? unpack_uint(k, 8) : 0;
-    version->is_shared = k->left != 0 && unpack_uint(k, 1) != 0;
+    version->database = unpack_uint(k, 8);
+    version->is_shared = unpack_uint(k, 1) != 0;
     return !k->bad;
 }
 
@@ -101,12 +100,8 @@ static bool unpack_report(struct unpack *k, struct archiver_report *report)
     report->errors = unpack_uint(k, 8);
     report->error_us = unpack_uint(k, 8);
     unpack_text(k, report->error, sizeof report->error);
-    report->checked_us = 0;
-    report->problem[0] = '\0';
-    if (k->left != 0) { /* an archiver of version 0.5.0 or older makes no check */
-        report->checked_us = unpack_uint(k, 8);
-        unpack_text(k, report->problem, sizeof report->problem);
-    }
+    report->checked_us = unpack_uint(k, 8);
+    unpack_text(k, report->problem, sizeof report->problem);
     return !k->bad;
 }
 
@@ -117,20 +112,12 @@ static int malformed(struct err *e)
     return err_set(e, DUST_MISUSE, "malformed request from an archiver");
 }
 
-static int too_old(struct err *e)
-{
-    return err_set(e, DUST_REFUSED,
-        "the member has several databases, and this archiver is of a version of dust that knows only of one. Upgrade "
-        "and restart it");
-}
-
 /* Answers ARCHIVE_CALL_VERSION. */
 static int serve_version(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct unpack request = cell_get_blob(&args[0]);
     uint64_t seq = unpack_uint(&request, 8);
-    bool is_old = request.left == 0;
-    uint64_t question = is_old ? NODE_OWN_VERSION : unpack_uint(&request, 1);
+    uint64_t question = unpack_uint(&request, 1);
     struct node_version version;
     uint8_t bytes[96];
     struct pack answer = {.p = bytes, .room = sizeof bytes};
@@ -140,12 +127,6 @@ static int serve_version(struct hosted *h, const struct cell *args, struct rows 
         return malformed(e);
     }
     rv = node_version(h->node, (enum node_question)question, h->db->id, seq, &version, e);
-
-    /* An archiver that sends no question knows only of one database, and would make an archive that lacks the
-     * others. */
-    if (rv == DUST_OK && is_old && version.is_shared) {
-        rv = too_old(e);
-    }
     if (rv == DUST_OK) {
         pack_version(&answer, &version);
         cell_blob(out, row_new(out), bytes, answer.n);
@@ -153,31 +134,25 @@ static int serve_version(struct hosted *h, const struct cell *args, struct rows 
     return rv;
 }
 
-/* Answers ARCHIVE_CALL_READ_LOG. An archiver that knows only of one database is refused when the log goes on with
- * several. */
+/* Answers ARCHIVE_CALL_READ_LOG. */
 static int serve_read_log(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     struct unpack request = cell_get_blob(&args[0]);
     struct log_cursor from;
     uint8_t *records;
     size_t len;
-    bool is_old;
     int rv;
 
-    if (!unpack_cursor(&request, &from, &is_old)) {
+    if (!unpack_cursor(&request, &from)) {
         return malformed(e);
     }
     rv = node_read_log(h->node, &from, &records, &len, e);
     if (rv != DUST_OK) {
         return rv;
     }
-    if (is_old && len != 0 && get64(records + 8) == 0) { /* a shared record */
-        rv = too_old(e);
-    } else {
-        cell_blob(out, row_new(out), records, len);
-    }
+    cell_blob(out, row_new(out), records, len);
     free(records);
-    return rv;
+    return DUST_OK;
 }
 
 static int serve_report(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
@@ -262,11 +237,9 @@ int archive_fill_table(struct hosted *h, const struct cell *args, struct rows *r
         if (list[i].error_us != 0) {
             cell_text(r, &c[7], list[i].error);
         }
-        if (r->columns == ARCHIVES_COLUMNS) { /* an older client asks for fewer */
-            cell_time(r, &c[8], list[i].checked_us);
-            if (list[i].problem[0] != '\0') {
-                cell_text(r, &c[9], list[i].problem);
-            }
+        cell_time(r, &c[8], list[i].checked_us);
+        if (list[i].problem[0] != '\0') {
+            cell_text(r, &c[9], list[i].problem);
         }
     }
     free(list);

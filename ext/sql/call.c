@@ -142,7 +142,7 @@ int call_serve(void *ctx, const uint8_t *bytes, size_t n, struct service_reply *
     what = kind == CALL_FUNCTION ? function_find(name, n_args) : table_find(name);
     if (what == NULL) {
         rv = err_set(e, DUST_VERSION,
-            "this member's host process runs a different version of dust, which does not have %s", name);
+            "this member's host process runs a different version of dust, which does not have %s. Restart the older process", name);
     } else {
         out.columns = what->columns;
         wait_for_node(h);

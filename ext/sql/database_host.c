@@ -309,8 +309,6 @@ int databases_open_in_host(
     struct hosted *first, const char *name, bool may_create, uint32_t timeout_ms, uint64_t *id, struct err *e)
 {
     uint64_t token = fencing_token_for(first->db->path);
-    int rv = ask_host(first, name, may_create, token, timeout_ms, id, e);
 
-    /* A host process of version 0.3.0 takes no token. Any other gives the same error again. */
-    return rv == DUST_MISUSE && token != 0 ? ask_host(first, name, may_create, 0, timeout_ms, id, e) : rv;
+    return ask_host(first, name, may_create, token, timeout_ms, id, e);
 }

@@ -9,13 +9,14 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 
-/* Answers LOCK_CALL_READ. */
+/* Answers LOCK_CALL_READ. Its argument is unused, but version 0.8.0 sends and expects one. */
 static int read_locks(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     OFF_STACK(uint8_t, bytes, LOCK_TABLE_BYTES_MAX);
     struct node_locks *locks;
-    int rv = node_locks(h->node, cell_get_int(&args[0]) != 0, &locks, e);
+    int rv = node_locks(h->node, &locks, e);
 
+    (void)args;
     if (rv == DUST_OK) {
         struct cell *c = row_new(out);
 
@@ -80,7 +81,7 @@ static const char *state_of(const struct node_locks *locks, unsigned i)
 int lock_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     struct node_locks *locks;
-    int rv = node_locks(h->node, false, &locks, e);
+    int rv = node_locks(h->node, &locks, e);
 
     (void)args;
     for (unsigned i = 0; rv == DUST_OK && i < locks->table.n; i++) {
@@ -115,7 +116,7 @@ static struct node_locks *locks_if_any(struct hosted *h)
     struct err e;
 
     if (lock_tokens_has_any(h->db->store)) {
-        (void)node_locks(h->node, false, &locks, &e);
+        (void)node_locks(h->node, &locks, &e);
     }
     return locks;
 }

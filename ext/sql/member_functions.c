@@ -239,7 +239,7 @@ const size_t n_member_functions = sizeof member_functions / sizeof member_functi
 const struct callable *function_find(const char *name, unsigned n_args)
 {
     static const struct callable *const others[] = {&databases_names_call, &databases_pause_call, &feed_report_call,
-        &program_report_call, &old_program_report_call, &databases_open_call};
+        &program_report_call, &databases_open_call};
     const struct callable *fenced = databases_fenced_call(name);
 
     if (fenced != NULL && fenced->n_args == n_args) {

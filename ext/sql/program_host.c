@@ -17,9 +17,9 @@ enum {
     IS_SPARED,
     USE_LOCK,
     MAY_COME,
-    OLD_COLUMNS
+    COMMITS,
+    COLUMNS
 };
-enum { COMMITS = OLD_COLUMNS, COLUMNS };
 
 /* ---- in the host process ---- */
 
@@ -70,17 +70,12 @@ static int take_report(struct hosted *h, const struct cell *args, struct rows *o
     cell_int(&c[IS_SPARED], a.is_spared);
     cell_int(&c[USE_LOCK], a.others_use_lock);
     cell_int(&c[MAY_COME], a.others_may_come);
-
-    /* The call of older releases has no column for this. */
-    if (out->columns > COMMITS) {
-        cell_int(&c[COMMITS], a.commits);
-    }
+    cell_int(&c[COMMITS], a.commits);
     return DUST_OK;
 }
 
 const struct callable program_report_call = {
     "dust report program and count commits", ARGS, COLUMNS, take_report, false};
-const struct callable old_program_report_call = {"dust report program", ARGS, OLD_COLUMNS, take_report, false};
 
 /* Adds one program's row to dust_programs. The name and the health check are known only for this member's programs. */
 static void add_row(struct rows *r, const struct program_row *row)
@@ -151,7 +146,8 @@ static struct program_advice read_advice(const struct cell *c)
         .is_voter = cell_get_int(&c[IS_VOTER]) != 0,
         .is_spared = cell_get_int(&c[IS_SPARED]) != 0,
         .others_use_lock = cell_get_int(&c[USE_LOCK]) != 0,
-        .others_may_come = cell_get_int(&c[MAY_COME]) != 0};
+        .others_may_come = cell_get_int(&c[MAY_COME]) != 0,
+        .commits = (uint64_t)cell_get_int(&c[COMMITS])};
 }
 
 /* Sends the report of `dust run` about its program to the host process, and decodes the advice that comes back. */
@@ -165,17 +161,11 @@ int program_send_report(struct dfile *f, const struct program_report *report, st
     if (h != NULL) {
         rv = args.nomem ? DUST_NOMEM : call_member(h, f, CALL_FUNCTION, &program_report_call, &args, &answer, NULL);
     }
-
-    /* A host process of an older release knows only the call without the count of commits. */
-    if (rv == DUST_VERSION) {
-        rv = call_member(h, f, CALL_FUNCTION, &old_program_report_call, &args, &answer, NULL);
-    }
     if (rv == DUST_OK && answer.n != 1) {
         rv = DUST_AGAIN;
     }
     if (rv == DUST_OK) {
         *out = read_advice(answer.cells);
-        out->commits = answer.columns > COMMITS ? (uint64_t)cell_get_int(&answer.cells[COMMITS]) : 0;
     }
     rows_free(&args);
     rows_free(&answer);

@@ -12,9 +12,8 @@
     "restart_age_s INTEGER, problem TEXT)"
 
 extern const struct callable program_report_call;
-extern const struct callable old_program_report_call; /* of the versions 0.4.0 and 0.5.0 */
 
-/* In any process. DUST_VERSION: the host process runs an older release. */
+/* In any process. */
 int program_send_report(struct dfile *f, const struct program_report *report, struct program_advice *out);
 
 int program_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);

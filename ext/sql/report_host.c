@@ -35,8 +35,6 @@ static void add_report(struct rows *r, const struct member_report *report)
     cell_int(&c[0], line->id);
     cell_int(&c[1], report->is_current);
     cell_int(&c[2], report->is_connected);
-
-    /* A line from an older release lacks these fields. */
     if (line->condition != CONDITION_UNKNOWN) {
         cell_text(r, &c[3], line->condition < CONDITIONS ? conditions[line->condition] : "unknown");
         put_keys(r, &c[5], line);
@@ -54,9 +52,7 @@ static void add_report(struct rows *r, const struct member_report *report)
         cell_int(&c[9], (uint64_t)report->writer.process);
         cell_int(&c[10], clock_ms() - report->writer.since_ms);
     }
-
-    /* A client process of an older release asks for fewer columns. */
-    if (r->columns > OLD_REPORTS_COLUMNS && line->unheard != 0) {
+    if (line->unheard != 0) {
         cell_int(&c[12], line->unheard);
         cell_int(&c[13], line->unheard_ms);
     }
@@ -73,7 +69,7 @@ static void add_starts(struct rows *r, const struct member_report *report)
             return;
         }
         cell_int(&c[0], report->line.id);
-        for (unsigned i = 0; 1 + i < r->columns; i++) {
+        for (unsigned i = 0; i < START_FIELDS; i++) {
             cell_text(r, &c[1 + i], record.field[i]);
         }
     }

@@ -5,7 +5,6 @@
 #include "ext/sql/call.h"
 #include "raft/identity/start_record.h"
 
-#define OLD_REPORTS_COLUMNS 12 /* in version 0.5.0 */
 #define REPORTS_COLUMNS 14
 #define REPORTS_SCHEMA                                                                                                 \
     "CREATE TABLE x(id INTEGER, is_current INTEGER, is_connected INTEGER, condition TEXT, database INTEGER, "          \
@@ -13,7 +12,6 @@
     "INTEGER, lacks_read_lease INTEGER, unheard INTEGER, unheard_ms INTEGER)"
 
 #define STARTS_COLUMN(constant, column) ", " #column " TEXT"
-#define OLD_STARTS_COLUMNS (1 + OLD_START_FIELDS)
 #define STARTS_COLUMNS (1 + START_FIELDS)
 #define STARTS_SCHEMA "CREATE TABLE x(member INTEGER" START_FIELD_LIST(STARTS_COLUMN) ")"
 

@@ -116,10 +116,10 @@ static int await_names(struct dfile *f, bool asks_leader, uint32_t timeout_ms, s
 }
 
 /* Fetches the table of named locks from the host process. */
-static int read_locks(struct dfile *f, bool to_change, struct locks_seen *out, struct err *e)
+static int read_locks(struct dfile *f, struct locks_seen *out, struct err *e)
 {
     struct rows answer = {.n = 0};
-    int rv = ask(f, &lock_calls[LOCK_CALL_READ], to_change, 0, &answer, e);
+    int rv = ask(f, &lock_calls[LOCK_CALL_READ], 0, 0, &answer, e);
 
     if (rv == DUST_OK) {
         struct unpack table = cell_get_blob(&answer.cells[3]);

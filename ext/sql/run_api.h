@@ -77,14 +77,14 @@ struct run_api {
     /* Waits until the member has applied an entry after *index, and updates that. */
     int (*wait)(struct dfile *f, uint64_t *index, uint32_t timeout_ms, struct err *e);
 
-    /* As name_wait, and first as node_catch_up if `asks_leader`. DUST_VERSION: the host process runs an older release. */
+    /* As name_wait, and first as node_catch_up if `asks_leader`. */
     int (*await_names)(struct dfile *f, bool asks_leader, uint32_t timeout_ms, struct name_status *out, struct err *e);
 
-    /* As parking_follow_mark. DUST_VERSION: likewise. */
+    /* As parking_follow_mark. */
     int (*follow_pause)(struct dfile *f, uint64_t *n_left, struct err *e);
 
     /* As node_locks. To change them, call `begin`, this, and then `commit_locks`. */
-    int (*read_locks)(struct dfile *f, bool to_change, struct locks_seen *out, struct err *e);
+    int (*read_locks)(struct dfile *f, struct locks_seen *out, struct err *e);
     int (*commit_locks)(struct dfile *f, const struct lock_table *table, struct err *e);
 
     /* Starts a round of renewals, and returns the time of the newest one that a majority has confirmed, by
@@ -97,7 +97,7 @@ struct run_api {
     /* Adds a number to the next rounds of this token. Returns the highest that this member has been given or has heard. */
     uint64_t (*share_progress)(struct dfile *f, uint64_t token, uint64_t progress);
 
-    /* Tells the member how the program is. DUST_VERSION: its host process runs an older release. */
+    /* Tells the member how the program is. */
     int (*report_program)(struct dfile *f, const struct program_report *report, struct program_advice *out);
 
     /* Tells the member how its change feed or its webhook is. */

@@ -33,6 +33,7 @@
 #include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
+#define SHORT_MEMBERS_COLUMNS 9U /* that the command asks for without a connection (tools/dust/member_state.c) */
 #define LOG_SLICE 512u           /* entries at a time: the member has other things to do */
 #define HISTOGRAM_FIRST_POWER 6u /* 64 us */
 #define HISTOGRAM_LAST_POWER 24u /* 17 s */
@@ -66,10 +67,10 @@ static int fill_members(struct hosted *h, const struct cell *args, struct rows *
         if (list[i].last_contact_ms >= 0) {
             cell_int(&c[8], (uint64_t)list[i].last_contact_ms);
         }
-        if (r->columns > 9 && list[i].version[0] != '\0') {
+        if (r->columns > SHORT_MEMBERS_COLUMNS && list[i].version[0] != '\0') {
             cell_text(r, &c[9], list[i].version);
         }
-        if (r->columns > 10 && list[i].http[0] != '\0') {
+        if (r->columns > SHORT_MEMBERS_COLUMNS && list[i].http[0] != '\0') {
             cell_text(r, &c[10], list[i].http);
         }
     }
@@ -325,10 +326,10 @@ static void log_row(struct rows *r, const struct node_entry *entry)
     if (entry->sql != NULL) {
         cell_text(r, &c[8], entry->sql);
     }
-    if (r->columns > 9 && entry->time_us != 0) {
+    if (entry->time_us != 0) {
         cell_text(r, &c[9], time_text(entry->time_us, time));
     }
-    if (r->columns > 10 && (!vid_none(&entry->id) || entry->database != 0)) {
+    if (!vid_none(&entry->id) || entry->database != 0) {
         cell_int(&c[10], entry->database);
     }
 }
@@ -355,112 +356,63 @@ static int fill_log(struct hosted *h, const struct cell *args, struct rows *r, s
     return DUST_OK;
 }
 
+/* Rows travel between processes without a column count. So a table that gains a column needs a new name for its call. */
 static const struct table {
+    const char *name;
     struct callable fill; /* answered by the process that hosts the member */
     const char *schema;
 } tables[] = {
-    {{"dust_members", 0, 11, fill_members, false},
+    {"dust_members", {"dust_members with 11 columns", 0, 11, fill_members, false},
         "CREATE TABLE x(id INTEGER, address TEXT, role TEXT, state TEXT, is_self INTEGER, is_leader INTEGER, "
         "match_index INTEGER, lag INTEGER, last_contact_ms INTEGER, version TEXT, http TEXT)"},
-    {{"dust_status", 0, 2, fill_status, false}, "CREATE TABLE x(name TEXT, value)"},
-    {{"dust_metrics", 0, 2, fill_metrics, false}, "CREATE TABLE x(name TEXT, value INTEGER)"},
-    {{"dust_histograms", 0, 3, fill_histograms, false}, "CREATE TABLE x(name TEXT, below_us INTEGER, count INTEGER)"},
-    {{"dust_log", 0, 11, fill_log, false},
+    {"dust_status", {"dust_status", 0, 2, fill_status, false}, "CREATE TABLE x(name TEXT, value)"},
+    {"dust_metrics", {"dust_metrics", 0, 2, fill_metrics, false}, "CREATE TABLE x(name TEXT, value INTEGER)"},
+    {"dust_histograms", {"dust_histograms", 0, 3, fill_histograms, false},
+        "CREATE TABLE x(name TEXT, below_us INTEGER, count INTEGER)"},
+    {"dust_log", {"dust_log with 11 columns", 0, 11, fill_log, false},
         "CREATE TABLE x(idx INTEGER, term INTEGER, kind TEXT, id TEXT, parent TEXT, origin INTEGER, n_pages INTEGER, "
         "bytes INTEGER, statements TEXT, time TEXT, database INTEGER)"},
-    {{"dust_databases", 0, DATABASES_COLUMNS, databases_fill_table, false}, DATABASES_SCHEMA},
-    {{"dust_archives", 0, ARCHIVES_COLUMNS, archive_fill_table, false}, ARCHIVES_SCHEMA},
-    {{"dust_locks", 0, LOCKS_COLUMNS, lock_fill_table, false}, LOCKS_SCHEMA},
-    {{"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
-    {{"dust_programs", 0, PROGRAMS_COLUMNS, program_fill_table, false}, PROGRAMS_SCHEMA},
-    {{"dust_feeds", 0, FEEDS_COLUMNS, feed_fill_table, false}, FEEDS_SCHEMA},
-    {{"dust_reports", 0, REPORTS_COLUMNS, reports_fill_table, false}, REPORTS_SCHEMA},
-    {{"dust_starts", 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
+    {"dust_databases", {"dust_databases", 0, DATABASES_COLUMNS, databases_fill_table, false}, DATABASES_SCHEMA},
+    {"dust_archives", {"dust_archives with 10 columns", 0, ARCHIVES_COLUMNS, archive_fill_table, false},
+        ARCHIVES_SCHEMA},
+    {"dust_locks", {"dust_locks", 0, LOCKS_COLUMNS, lock_fill_table, false}, LOCKS_SCHEMA},
+    {"dust_health", {"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
+    {"dust_programs", {"dust_programs", 0, PROGRAMS_COLUMNS, program_fill_table, false}, PROGRAMS_SCHEMA},
+    {"dust_feeds", {"dust_feeds", 0, FEEDS_COLUMNS, feed_fill_table, false}, FEEDS_SCHEMA},
+    {"dust_reports", {"dust_reports of 0.6.0", 0, REPORTS_COLUMNS, reports_fill_table, false}, REPORTS_SCHEMA},
+    {"dust_starts", {"dust_starts of 0.6.0", 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
 };
 
 static const struct table *table_named(const char *name)
 {
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) {
-        if (strcmp(tables[i].fill.name, name) == 0) {
+        if (strcmp(tables[i].name, name) == 0) {
             return &tables[i];
         }
     }
     return NULL;
 }
 
-/* Rows travel between processes without a column count, and earlier versions have fewer columns in some tables. So each shape
- * of those has its own name there. */
-static const struct shapes {
-    struct callable first, second, now; /* of the versions 0.1.0, 0.2.0 and this one */
-} shapes[] = {
-    {{"dust_members", 0, 9, fill_members, false}, {"dust_members with 11 columns", 0, 11, fill_members, false},
-        {"dust_members with 11 columns", 0, 11, fill_members, false}},
-    {{"dust_log", 0, 9, fill_log, false}, {"dust_log with 10 columns", 0, 10, fill_log, false},
-        {"dust_log with 11 columns", 0, 11, fill_log, false}},
-    {{"dust_archives", 0, 8, archive_fill_table, false}, {"dust_archives", 0, 8, archive_fill_table, false},
-        {"dust_archives with 10 columns", 0, 10, archive_fill_table, false}},
-    {{"dust_reports", 0, OLD_REPORTS_COLUMNS, reports_fill_table, false},
-        {"dust_reports", 0, OLD_REPORTS_COLUMNS, reports_fill_table, false},
-        {"dust_reports of 0.6.0", 0, REPORTS_COLUMNS, reports_fill_table, false}},
-    {{"dust_starts", 0, OLD_STARTS_COLUMNS, starts_fill_table, false},
-        {"dust_starts", 0, OLD_STARTS_COLUMNS, starts_fill_table, false},
-        {"dust_starts of 0.6.0", 0, STARTS_COLUMNS, starts_fill_table, false}},
-};
-#define N_SHAPES (sizeof shapes / sizeof shapes[0])
-
 const struct callable *table_find(const char *name)
 {
-    const struct table *t = table_named(name);
+    static const struct callable short_members = {"dust_members", 0, SHORT_MEMBERS_COLUMNS, fill_members, false};
 
-    for (const struct shapes *s = shapes; s < shapes + N_SHAPES; s++) {
-        if (strcmp(name, s->first.name) == 0 || strcmp(name, s->second.name) == 0 || strcmp(name, s->now.name) == 0) {
-            return strcmp(name, s->first.name) == 0 ? &s->first : strcmp(name, s->now.name) == 0 ? &s->now : &s->second;
+    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) {
+        if (strcmp(tables[i].fill.name, name) == 0) {
+            return &tables[i].fill;
         }
     }
-    return t != NULL ? &t->fill : NULL;
-}
-
-static int fetch_in_any_shape(struct conn *c, struct hosted *h, const struct shapes *s, struct rows *out, struct err *e)
-{
-    struct rows no_args = {.n = 0}, old = {.n = 0};
-    int rv = call_member(h, lookup_file(c), CALL_TABLE, &s->now, &no_args, out, e);
-
-    if (rv != DUST_VERSION) {
-        return rv;
-    }
-    rv = call_member(h, lookup_file(c), CALL_TABLE, &s->second, &no_args, &old, e);
-    rv = rv == DUST_VERSION ? call_member(h, lookup_file(c), CALL_TABLE, &s->first, &no_args, &old, e) : rv;
-    for (unsigned i = 0; rv == DUST_OK && i < old.n; i++) {
-        struct cell *from = &old.cells[(size_t)i * old.columns], *to = row_new(out);
-
-        if (!out->nomem) {
-            memcpy(to, from, old.columns * sizeof *to);
-            memset(from, 0, old.columns * sizeof *from); /* its texts belong to `out` now */
-            if (s->now.run == fill_members && to[4].i != 0) {
-                cell_text(out, &to[9], "0.1.0"); /* the host process itself */
-            }
-        }
-    }
-    rows_free(&old);
-    return rv;
+    return strcmp(name, short_members.name) == 0 ? &short_members : NULL;
 }
 
 /* out->columns is set here. h NULL: only the connection has something to say. */
 static int fetch(struct conn *c, struct hosted *h, const struct table *t, struct rows *out, struct err *e)
 {
     const struct rows no_args = {.n = 0};
-    const struct shapes *s = shapes;
     int rv;
 
     out->columns = t->fill.columns;
-    while (s < shapes + N_SHAPES && s->now.run != t->fill.run) {
-        s++;
-    }
-    if (h != NULL && s < shapes + N_SHAPES) {
-        rv = fetch_in_any_shape(c, h, s, out, e);
-    } else {
-        rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
-    }
+    rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
     if (rv == DUST_OK && t->fill.run == fill_status) {
         add_connection(c, out);
     }
@@ -613,7 +565,7 @@ static int x_close(sqlite3_vtab_cursor *cursor)
     return SQLITE_OK;
 }
 
-/* The host process sends the packs of --files as rows of dust_databases, because an older archiver has to copy them too. */
+/* The host process sends the packs of --files as rows of dust_databases too. Only dust_all_databases shows them. */
 static void skip_packs(struct cursor *c)
 {
     enum { NAME = 1 };
@@ -651,7 +603,7 @@ static int x_filter(sqlite3_vtab_cursor *cursor, int number, const char *name, i
     if (h == NULL) {
         return SQLITE_OK; /* no member: no rows */
     }
-    if (powers_check_table(v->c, v->t->fill.name, POWERS_ALL_COLUMNS, &e) != DUST_OK) {
+    if (powers_check_table(v->c, v->t->name, POWERS_ALL_COLUMNS, &e) != DUST_OK) {
         return fail(v, &e);
     }
     rv = fetch(v->c, h, v->t, &c->rows, &e);
@@ -688,7 +640,7 @@ static int x_column(sqlite3_vtab_cursor *cursor, sqlite3_context *ctx, int i)
     const struct cell *cell = &c->rows.cells[c->at * c->rows.columns + (unsigned)i];
     struct err e;
 
-    if (powers_check_table(v->c, v->t->fill.name, i, &e) != DUST_OK) {
+    if (powers_check_table(v->c, v->t->name, i, &e) != DUST_OK) {
         return fail(v, &e);
     }
     switch (cell->type) {
@@ -743,7 +695,7 @@ int tables_register(struct conn *c)
     int rc = register_table(c, "dust_all_databases", databases, false);
 
     for (size_t i = 0; rc == SQLITE_OK && i < sizeof tables / sizeof tables[0]; i++) {
-        rc = register_table(c, tables[i].fill.name, &tables[i], &tables[i] == databases);
+        rc = register_table(c, tables[i].name, &tables[i], &tables[i] == databases);
     }
     return rc;
 }

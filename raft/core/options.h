@@ -89,7 +89,7 @@ enum node_change {
     CHANGE_DEMOTE,
     CHANGE_TRANSFER,
     CHANGE_CLOSE, /* a single-member cluster is leaving: accept no more joins. DUST_EXISTS if a member has joined */
-    CHANGE_SPARE, /* make it a spare; it needs FEATURE_SHAPE */
+    CHANGE_SPARE, /* make it a spare */
 };
 
 #endif

@@ -174,7 +174,7 @@ struct node {
     struct bootstrap *bootstrap;
     struct change *change;
     struct divergence *divergence;
-    struct features *features;
+    struct versions *versions;
     struct http_urls *http_urls;
     struct join *join;
     struct move *move;

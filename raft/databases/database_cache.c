@@ -235,9 +235,7 @@ static void inherit(struct replica *r)
 
     db->origin = n->self.id;
     db->alone = atomic_load(&n->db->alone);
-    commit_time_enable(db->store, commit_time_enabled(n->db->store));
     commit_time_note(db->store, commit_time_newest(n->db->store));
-    store_set_any_page_size(db->store, true);
     turn_refuse(&db->turn, n->refusal);
     r->is_stale = true;
     db->caught_up = false;

@@ -5,7 +5,6 @@
 #include "raft/core/forward.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
-#include "raft/membership/features.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
 #include "raft/replication/replicate.h"
@@ -53,12 +52,6 @@ struct member_wait {
 struct member_wait *member_wait_new(void)
 {
     return calloc(1, sizeof(struct member_wait));
-}
-
-/* A member that has just started may serve reads before it has said which release it runs. */
-static bool runs_older_release(const struct node *n, raft_id id)
-{
-    return features_member_lacks(n, id, FEATURE_MEMBER_WAIT);
 }
 
 /* ---- on the leader ---- */
@@ -113,7 +106,7 @@ static void mark_late(struct node *n, raft_id id, raft_index index)
     *oldest = (struct late_member){id, starts_known(&n->starts, id), node_now(n) + LATE_MS, index};
 }
 
-/* Does the wait still need this member's answer? Only a member that is up, and can give one, is waited for. */
+/* Does the wait still need this member's answer? Only a member that is up is waited for. */
 static bool is_awaited(struct node *n, const struct wait *w, const struct raft_server *member)
 {
     const char *address = node_address(n, member);
@@ -121,8 +114,8 @@ static bool is_awaited(struct node *n, const struct wait *w, const struct raft_s
     if (has_answered(w, member->id) || is_late(n, member->id)) {
         return false;
     }
-    return member->id == n->self.id || (!runs_older_release(n, member->id) && peers_connected(n->peers, address) &&
-                                           node_last_heard_ms(n, member) < (int64_t)n->raft.election_timeout);
+    return member->id == n->self.id ||
+           (peers_connected(n->peers, address) && node_last_heard_ms(n, member) < (int64_t)n->raft.election_timeout);
 }
 
 static void add_question(struct node *n, raft_id asker, uint64_t database, const struct shown *m);
@@ -139,9 +132,7 @@ static void ask(struct node *n, const struct wait *w, const struct raft_server *
 
     /* Entries and the commit index must not be held back for that member now. */
     replicate_wanted(n, member->id, w->index);
-    if (features_member_has(n, member->id, FEATURE_MEMBER_WAIT)) {
-        rpc_send(n, node_address(n, member), member->id, note_about(w->database, shown_encode(&question)));
-    }
+    rpc_send(n, node_address(n, member), member->id, note_about(w->database, shown_encode(&question)));
 }
 
 /* Asks the members that have not answered, or marks them as late at the deadline. Returns whether the wait goes on. */
@@ -254,7 +245,7 @@ static void answer(struct node *n, const struct question *q)
 
     if (q->asker == n->self.id) {
         note_answer(n, q->asker, q->database, &shown);
-    } else if (asker != NULL && features_member_has(n, asker->id, FEATURE_MEMBER_WAIT)) {
+    } else if (asker != NULL) {
         rpc_send(n, node_address(n, asker), asker->id, note_about(q->database, shown_encode(&shown)));
     }
 }
@@ -322,15 +313,12 @@ void member_wait_fail(struct node *n)
 static void request(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
-    raft_id leader = node_leader(n, NULL);
 
     if (call_refuse_if_offline(n, call)) {
         return;
     }
     if (node_is_leader(n)) {
         add_wait(n, (struct requester){.call = call}, call->arg[0], call->arg[1]);
-    } else if (leader != 0 && !features_member_has(n, leader, FEATURE_MEMBER_WAIT)) {
-        call_answer(call, runs_older_release(n, leader) ? DUST_OK : DUST_AGAIN, NULL, 0, NULL);
     } else {
         forward_to_leader(n, call, note_about(call->arg[0], schema_wait_encode(call->arg[1])));
     }

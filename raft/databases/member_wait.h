@@ -14,7 +14,7 @@
  *   - Too many waits are under way: the writer asks again.
  *   - The writer's request or the reply is lost, or the leader changes. The writer asks again (core/forward.h),
  *     for at most four election timeouts in all.
- *   - A member is down, or runs an older release. It is not waited for. If that is the leader, nobody is.
+ *   - A member is down. It is not waited for.
  *   - A member is up and does not answer for two election timeouts. It is late, and is not waited for until it
  *     answers or restarts, or for LATE_MS, so that it does not slow down every statement of a migration.
  *

@@ -8,8 +8,6 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/rename_check.h"
-#include "raft/membership/change.h"
-#include "raft/membership/features.h"
 #include "raft/net/messages.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/named_locks.h"
@@ -21,41 +19,6 @@
 #define ATTEMPT_MS 2000U
 #define PAUSE_MS 50U
 #define NAME_CHANGES (1U << ENVELOPE_CREATE | 1U << ENVELOPE_DROP | 1U << ENVELOPE_WITHDRAW | 1U << ENVELOPE_RENAME)
-
-/* The feature that an entry needs. */
-struct need {
-    enum feature feature;
-    const char *what;
-    bool is_in_use;
-};
-
-static struct need need_of(const struct node *n, const struct envelope *v)
-{
-    if (envelope_gives_name_with_suffix(v)) {
-        return (struct need){FEATURE_ANY_NAMES, "a database with such a name", false};
-    }
-    if (v->kind == ENVELOPE_RENAME) {
-        return (struct need){FEATURE_RENAMES, "renaming a database", proposer_uses_renames(n)};
-    }
-    return (struct need){FEATURE_DATABASES, "a second database in one member", proposer_uses_catalog(n)};
-}
-
-/* Checks that every member can read this kind of entry, unless the cluster has had one already. */
-static int check_members(struct node *n, const struct envelope *v, struct err *e)
-{
-    struct need need = need_of(n, v);
-
-    if (need.is_in_use) {
-        return DUST_OK;
-    }
-    if (!features_all(n, need.feature)) {
-        features_explain(n, need.feature, need.what, e->text, sizeof e->text);
-        return e->code = features_known_to_lack(n, need.feature) ? DUST_VERSION : DUST_AGAIN;
-    }
-
-    /* A member that is being added may run an older release. */
-    return change_busy(n) || n->forming ? err_set(e, DUST_AGAIN, "the members are changing; try again") : DUST_OK;
-}
 
 /* Returns whether the catalog already has the result of this request. That happens when a request is repeated. */
 static bool has_taken_effect(const struct node *n, const struct envelope *v)
@@ -147,14 +110,13 @@ static int propose(struct node *n, const struct note *request, struct err *e)
         v.kind == ENVELOPE_CANCEL) {
         return err_set(e, DUST_MISUSE, "the request to create, drop or rename a database is malformed");
     }
-    if (!node_is_leader(n) || !proposer_ready(n) || n->disputed || n->unconfirmed) {
+    if (!node_is_leader(n) || !proposer_ready(n) || n->disputed || n->unconfirmed || n->forming) {
         return err_set(e, DUST_AGAIN, "the leader is not ready. Check dust_members, then try again");
     }
-    rv = check_members(n, &v, e);
 
     /* A repeated request succeeds before it is checked, because its own result would fail the checks. */
-    if (rv != DUST_OK || has_taken_effect(n, &v)) {
-        return rv;
+    if (has_taken_effect(n, &v)) {
+        return DUST_OK;
     }
     rv = check_entry(n, &v, &terms, e);
     if (rv != DUST_OK) {
@@ -185,20 +147,12 @@ static void propose_run(struct node *n, struct job *job)
     struct call *call = (struct call *)job;
     const struct note request = {
         .kind = RPC_CATALOG, .num = {call->arg[0], call->arg[1]}, .data = call->bytes, .data_len = (uint32_t)call->len};
-    struct envelope v = {.kind = ENVELOPE_NONE};
-    char why[ERR_TEXT_MAX];
-    struct need need;
 
     if (call_refuse_if_offline(n, call)) {
         return;
     }
-    (void)envelope_read(call->bytes, call->len, &v, NULL);
-    need = need_of(n, &v);
     if (node_is_leader(n)) {
         answer(n, &(struct requester){.call = call}, &request);
-    } else if (n->running && !need.is_in_use && features_known_to_lack(n, need.feature)) {
-        features_explain(n, need.feature, need.what, why, sizeof why); /* that may be the leader, which cannot say so */
-        call_answer(call, DUST_VERSION, why, 0, NULL);
     } else {
         forward_to_leader(n, call, request);
     }

@@ -31,7 +31,7 @@ struct request_terms {
     uint64_t absent_until; /* of a rename: the log up to this index does not have it */
 };
 
-/* Has the leader propose this entry. DUST_VERSION: a member runs an older release. DUST_REFUSED: the lock is lost.
+/* Has the leader propose this entry. DUST_REFUSED: the lock is lost.
  * DUST_STALE: the leader cannot tell whether it has had this rename. DUST_TOOBIG, DUST_NOLEADER, and the codes of
  * rename_check. */
 int requests_propose(

@@ -21,7 +21,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/identity/root.h"
-#include "raft/membership/features.h"
+#include "raft/membership/versions.h"
 #include "raft/net/messages.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/work.h"
@@ -73,10 +73,10 @@ static bool is_gone(const struct node *n, uint64_t id)
 
 static enum sharing sharing_of(const struct node *n, raft_id id)
 {
-    if (features_member_supports(n, id, FEATURE_BARRIERS)) {
+    if (versions_member_has(n, id, "0.9.0")) {
         return SHARING_YES;
     }
-    return features_member_lacks(n, id, FEATURE_BARRIERS) ? SHARING_NO : SHARING_UNKNOWN;
+    return versions_member_is_known(n, id) ? SHARING_NO : SHARING_UNKNOWN;
 }
 
 static bool is_partner(const struct node *n, raft_id id)

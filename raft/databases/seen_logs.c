@@ -9,7 +9,7 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/databases/vacated.h"
-#include "raft/membership/features.h"
+#include "raft/membership/versions.h"
 #include "raft/util/work.h"
 #include "vfs/format/page_sum.h"
 #include "vfs/util/bytes.h"
@@ -26,7 +26,7 @@ struct seen_line {
 
 struct seen_file {
     struct seen_line lines[MEMBER_SEEN_MAX]; /* unused ones are zeros */
-    uint8_t releases_size[4], releases[FEATURES_TABLE_SIZE];
+    uint8_t releases_size[4], releases[VERSIONS_TABLE_SIZE];
     uint8_t checksum[8];
 };
 
@@ -34,6 +34,7 @@ struct seen_logs {
     struct seen_file file; /* as last written. The worker reads it while `is_writing` is set */
     struct work work;
     bool is_writing;
+    bool writes_releases;       /* the write has new ones */
     bool has_releases_to_merge; /* that needs the configuration, so it waits for the first tick */
     uint64_t due_ms;
 };
@@ -59,7 +60,7 @@ static void encode(const struct node *n, struct seen_file *out)
         put64(out->lines[i].had, s->line[i].had);
         put64(out->lines[i].before, s->line[i].before);
     }
-    put32(out->releases_size, features_table(n, out->releases));
+    put32(out->releases_size, versions_table(n, out->releases));
     put64(out->checksum, checksum_of(out));
 }
 
@@ -79,15 +80,20 @@ void seen_logs_load(struct node *n)
     }
 }
 
-static void write_file(const struct database *db, const struct seen_file *file, bool flushes)
+/* A member that does not keep the logs' positions writes the file only for new releases. */
+static void write_file(const struct database *db, struct seen_file file, bool has_new_releases, bool flushes)
 {
     int fd;
 
     if (!vacated_is_kept(db->path)) {
-        return;
+        if (!has_new_releases) {
+            return;
+        }
+        memset(file.lines, 0, sizeof file.lines);
+        put64(file.checksum, checksum_of(&file));
     }
     fd = ownership_open(DATA_IN(db->dir, DATA_SEEN_LOGS), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
-    if (fd >= 0 && write(fd, file, sizeof *file) == sizeof *file && flushes) {
+    if (fd >= 0 && write(fd, &file, sizeof file) == sizeof file && flushes) {
         (void)fdatasync(fd);
     }
     fd_close(fd);
@@ -97,7 +103,7 @@ static void write_run(struct work *work)
 {
     const struct node *n = work->data;
 
-    write_file(n->db, &n->seen_logs->file, false);
+    write_file(n->db, n->seen_logs->file, n->seen_logs->writes_releases, false);
 }
 
 static void write_done(struct work *work)
@@ -113,10 +119,14 @@ void seen_logs_tick(struct node *n)
     struct seen_file now;
 
     if (s->has_releases_to_merge) {
-        features_merge(n, s->file.releases, get32(s->file.releases_size));
+        versions_merge(n, s->file.releases, get32(s->file.releases_size));
         s->has_releases_to_merge = false;
     }
-    if (s->is_writing || n->starts.n == 0 || node_now(n) < s->due_ms) {
+    if (s->is_writing || n->starts.n == 0) {
+        return;
+    }
+    s->writes_releases = versions_take_news(n);
+    if (!s->writes_releases && node_now(n) < s->due_ms) {
         return;
     }
     s->due_ms = node_now(n) + PERIOD_MS;
@@ -146,7 +156,7 @@ void seen_logs_save(struct node *n)
     struct call_result r = {.data = NULL};
 
     if (jobs_call(n, encode_run, 0, 0, CALL_MS, &r, NULL) == DUST_OK && r.num != 0) {
-        write_file(n->db, r.data, true);
+        write_file(n->db, *(const struct seen_file *)r.data, false, true);
     }
     free(r.data);
 }

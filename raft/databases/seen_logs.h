@@ -1,8 +1,7 @@
 /* seen_logs - keeps on disk how far each other member has stored its log (identity/starts.h). So a directory that is put back while all
- * members are stopped is still recognised. The file also has each member's release (membership/features.h), so that one which stays
- * down after such a stop keeps nothing from working.
+ * members are stopped is still recognised. The file also has each member's release (membership/versions.h).
  *
- * Only members under `dust run --data` keep the file, because only there can a member that is refused join again by itself.
+ * Only members under `dust run --data` keep the logs' positions, because only there can a member that is refused join again by itself.
  *
  * Invariant: every index in the file was committed and stored by that member. So an old file stays true, and it needs no flush.
  *
@@ -20,7 +19,7 @@ struct seen_logs *seen_logs_new(void);
 /* After starts_load, and before the event loop runs. */
 void seen_logs_load(struct node *n);
 
-/* Has a worker write the file, once a second if it has changed. Event loop thread only. */
+/* Has a worker write the file, once a second if it has changed, and at once for a new release. Event loop thread only. */
 void seen_logs_tick(struct node *n);
 
 /* Writes the file durably. It blocks. Any thread but the event loop's. */

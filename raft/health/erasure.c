@@ -18,7 +18,7 @@
  *   - Another member is behind: the leader waits for it, but for no more than PATIENCE_MS unless it is catching up. It then
  *     gets a snapshot transfer, and erases its own log because of that.
  *   - A member that archives is down: all wait for it as for an archiver that has died, or its archive would get a gap.
- *   - There is no leader, or one of an older version: the erasure goes on with the next entry.
+ *   - There is no leader, or one of 0.8.0: the erasure goes on with the next entry.
  *   - The snapshot fails, as when a plain reader holds the checkpoint back: it is tried again, less and less often.
  *   - The process ends: the next start begins again. */
 #include "raft/health/erasure.h"
@@ -27,7 +27,7 @@
 
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
-#include "raft/membership/features.h"
+#include "raft/membership/versions.h"
 #include "raft/replication/archivers.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/retention.h"
@@ -73,7 +73,7 @@ static void request_barrier(struct node *n, raft_index beyond)
 
     if (node_is_leader(n)) {
         want_barrier(n->erasure, beyond);
-    } else if (leader != 0 && features_member_supports(n, leader, FEATURE_BARRIERS)) {
+    } else if (leader != 0 && versions_member_has(n, leader, "0.9.0")) {
         rpc_send(n, address, leader, (struct note){.kind = RPC_BARRIER, .num[0] = beyond});
     }
 }

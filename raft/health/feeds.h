@@ -9,8 +9,7 @@
  *
  * Failure cases
  *   - The host process changes: the next reports bring everything back.
- *   - There is no leader, or it runs an older release: the other members' feeds are not known, and their
- *     webhooks are missing or count as stopped.
+ *   - There is no leader: the other members' feeds are not known, and their webhooks are missing or count as stopped.
  *   - Two processes of this member have a webhook: the idle one does not hide the other.
  *
  * Event loop only. */

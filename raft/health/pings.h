@@ -8,7 +8,6 @@
  *
  * Failure cases
  *   - A member is down, or there is no leader: its line grows old, and it is not named.
- *   - The leader runs a release before 0.6.0: it cuts the lines short, so nobody pings.
  *
  * Event loop only. */
 #ifndef DUST_RAFT_HEALTH_PINGS_H

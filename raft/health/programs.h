@@ -7,7 +7,7 @@
  *
  * Failure cases
  *   - The host process changes: the next reports bring everything back.
- *   - There is no leader, or it runs an older release: the other members' programs are not known. So no lock is given up for
+ *   - There is no leader: the other members' programs are not known. So no lock is given up for
  *     one of them, and nobody stays for one.
  *   - More than PROGRAMS_MAX report: the others get their advice, and are not listed.
  *

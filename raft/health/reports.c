@@ -12,7 +12,6 @@
 #include "raft/health/slow_disk.h"
 #include "raft/health/spares.h"
 #include "raft/health/start_table.h"
-#include "raft/membership/features.h"
 #include "raft/replication/archivers.h"
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
@@ -30,7 +29,6 @@ struct reports {
     struct health_line own; /* as it was last sent */
     uint64_t due_ms;
     uint64_t audience; /* a checksum of whom it was sent to */
-    raft_id leader;    /* at that time */
     bool has_news;     /* on the leader: of another member */
     struct pings pings;
 };
@@ -111,8 +109,7 @@ static void finish_line(struct node *n, struct health_line *line)
 
 static bool is_receiver(const struct node *n, raft_id id)
 {
-    return id != n->self.id && (node_is_leader(n) || id == node_leader(n, NULL)) &&
-           features_member_has(n, id, FEATURE_HEALTH);
+    return id != n->self.id && (node_is_leader(n) || id == node_leader(n, NULL));
 }
 
 /* Returns a checksum of the term, the receivers and their incarnations. When it changes, somebody needs the lines at
@@ -178,7 +175,6 @@ void reports_going_offline(struct node *n, int code)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     struct health_line line = n->reports->own;
-    bool has_led = n->reports->leader == n->self.id;
     uint8_t room[HEALTH_LINE_SIZE];
     struct note note;
 
@@ -190,14 +186,9 @@ void reports_going_offline(struct node *n, int code)
     line.awaited_locks = 0;
     health_table_put(n, &line);
     n->reports->own = line;
-
-    /* Older releases treat this as an ordinary line, so it needs the term, and a follower's time of day or a leader's
-     * offset of 0. A leader whose log has failed has stepped down, but the others do not know that yet. */
-    line.clock_ms = has_led ? 0 : wall_clock_ms();
     note = health_encode(&line, 1, room);
-    note.term = n->raft.current_term;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        if (s->id != n->self.id && features_member_has(n, s->id, FEATURE_HEALTH)) {
+        if (s->id != n->self.id) {
             rpc_send_alone(n, node_address(n, s), s->id, note);
         }
     }
@@ -224,11 +215,7 @@ void reports_tick(struct node *n)
     if (line.starts_hash != r->own.starts_hash) {
         send_starts(n, n->self.id, 0);
     }
-    *r = (struct reports){.own = line,
-        .due_ms = node_now(n) + PERIOD_MS,
-        .audience = audience(n),
-        .leader = node_leader(n, NULL),
-        .pings = r->pings};
+    *r = (struct reports){.own = line, .due_ms = node_now(n) + PERIOD_MS, .audience = audience(n), .pings = r->pings};
     health_table_put(n, &line);
     send_lines(n);
 }

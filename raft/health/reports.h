@@ -12,7 +12,6 @@
  *   - The leader changes just as a member goes offline: every member gets its last line, and accepts it in any term.
  *   - The leader does not get that last line: the others know only how the member was a second earlier.
  *   - A member is down, or there is no leader: the lines grow old.
- *   - A member runs an older release: it is sent nothing. If it leads, each member knows only its own line.
  *
  * Event loop only. */
 #ifndef DUST_RAFT_HEALTH_REPORTS_H

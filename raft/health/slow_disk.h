@@ -12,8 +12,7 @@
  *   - A flush hangs: it counts with the ticks that have passed. After 10 s the member goes offline (replication/io.c).
  *   - The process was stopped during a flush, or the disk has recovered, and nothing is written: a suspect member
  *     flushes a file of its own from time to time.
- *   - The other members run an older release, or send no reports: this member has nothing to compare with, and
- *     does not count as slow.
+ *   - The other members send no reports: this member has nothing to compare with, and does not count as slow.
  *
  * Event loop only. */
 #ifndef DUST_RAFT_HEALTH_SLOW_DISK_H

@@ -162,7 +162,7 @@ static const struct raft_server *best_spare(const struct node *n)
     return best;
 }
 
-/* A spare that an operator or a leader of 0.3.0 has promoted, and whose voter has not been retired. */
+/* A spare that an operator has promoted, and whose voter has not been retired. */
 static const struct raft_server *unfinished_spare(const struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -236,7 +236,6 @@ static void take_next_step(struct node *n)
     const struct shape *shape = roles_shape(n);
     raft_id voter = shape->retiring;
     struct requester nobody = {0};
-    struct health_line retired = {.id = voter, .age_ms = UINT32_MAX};
 
     if (is_voter(n, voter) && change_count_voters(n) > shape->voters) {
         change_lead(n, &nobody, CHANGE_RETIRE, voter);
@@ -245,11 +244,6 @@ static void take_next_step(struct node *n)
         promote(n, spare->id);
     } else {
         /* The replacement is complete, or is given up because the voter is back or the spare is not there. */
-        if (node_knows(n, voter) && !is_voter(n, voter)) { /* for members of 0.3.0, which have no shape */
-            health_table_last(n, voter, &retired);
-            retired.flags |= HEALTH_SPARE;
-            health_table_put(n, &retired);
-        }
         n->spares->substitute = 0;
         roles_set_retiring(n, 0, shape->voters);
     }

@@ -18,7 +18,7 @@
  *   - The voter returns after the promotion: it is retired all the same.
  *   - The leader changes before the promotion: every member has counted the time, and the next one goes on.
  *   - It changes between the two steps. The next leader finds in the shape whom to retire.
- *   - One of those two leaders runs 0.3.0. A promoted spare claims its role for as long as a voter is down. So the next
+ *   - An operator promotes the spare. A promoted spare claims its role for as long as a voter is down. So the
  *     leader finds an even number of voters, one of them a spare, and only retires. If the voter is back by then, the
  *     cluster keeps one voter more.
  *

@@ -30,7 +30,7 @@ int database_name_check_path(const char *name, size_t len, struct err *e);
 /* The same, and its file is not named like one that dust or SQLite may have to create beside another database. */
 int database_name_check(const char *name, size_t len, struct err *e);
 
-/* Has any part of the name a suffix of dust's or SQLite's? Such a name needs FEATURE_ANY_NAMES, and no wildcard stands for such a file. */
+/* Has any part of the name a suffix of dust's or SQLite's? No wildcard stands for such a file. */
 bool database_name_has_suffix(const char *name, size_t len);
 
 #endif

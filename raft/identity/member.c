@@ -8,7 +8,7 @@
  *     address=<address>                where the others reach it; port not 0
  *     bind=<address>                   where it listens
  *     page_size=<number>               of the database, in bytes
- *     role=voter                       or standby; or spare, which versions before 0.3.0 refuse
+ *     role=voter                       or standby; or spare
  *     promotion=<number>               optional, of a voter: it has not been made one since it joined, and asks for it
  *                                      once it has applied the entry of this index, not 0
  *     starts=<number>                  optional: how often this member has been started, from 1, 32 bits

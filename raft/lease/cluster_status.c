@@ -121,14 +121,13 @@ size_t cluster_status_begin_heartbeat(struct node *n, uint8_t out[ROSTER_BYTES_M
 /* Fills in the part of a lease state that is about the cluster and not the lease: the log position, the clocks and the
  * confirmed history. */
 void cluster_status_fill_state(
-    struct node *n, raft_id to, struct lease_state *state, uint8_t releases[FEATURES_TABLE_SIZE])
+    struct node *n, raft_id to, struct lease_state *state, uint8_t releases[VERSIONS_TABLE_SIZE])
 {
     const struct member_clock *c = MEMBER_RECORD(n->cluster_status->clocks, to);
     struct history_point confirmed;
 
     state->term = n->raft.current_term;
     state->leader_ready = proposer_ready(n) && !n->forming;
-    state->any_page_size = features_update(n);
     state->commit_index = n->raft.commit_index;
     state->early_index = early_commit_bound(n) > n->raft.commit_index ? early_commit_bound(n) : 0;
 
@@ -139,12 +138,11 @@ void cluster_status_fill_state(
     /* Only a status heartbeat has a roster, and only that carries the table of releases. */
     if (state->roster_len != 0) {
         state->releases = releases;
-        state->releases_len = features_table(n, releases);
+        state->releases_len = versions_table(n, releases);
     }
     state->applied_index = confirmed.index;
     state->applied_version = confirmed.version;
     state->disputed = n->disputed;
-    state->commit_times = commit_time_enabled(n->db->store);
     state->newest_time_us = commit_time_newest(n->db->store);
     state->leader_clock_ms = clock_boot_ms();
     state->majority_age_ms = cluster_status_majority_age_ms(n);
@@ -170,7 +168,7 @@ void cluster_status_read_request(struct node *n, raft_id from, const struct leas
 /* Makes the part of a lease request that is about this member: its history, its release, its clock and the echo of the
  * leader's. */
 struct lease_request cluster_status_request(
-    struct node *n, struct history_point own, uint8_t releases[FEATURES_TABLE_SIZE])
+    struct node *n, struct history_point own, uint8_t releases[VERSIONS_TABLE_SIZE])
 {
     struct lease_request request = {
         .term = n->raft.current_term,
@@ -183,9 +181,9 @@ struct lease_request cluster_status_request(
     };
 
     /* A new leader may not know the release of a member that is down, so a follower that knows more sends its table. */
-    if (node_leader(n, NULL) != n->self.id && features_leader_knows_less(n)) {
+    if (node_leader(n, NULL) != n->self.id && versions_leader_knows_less(n)) {
         request.releases = releases;
-        request.releases_len = features_table(n, releases);
+        request.releases_len = versions_table(n, releases);
     }
     return request;
 }

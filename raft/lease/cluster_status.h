@@ -9,7 +9,7 @@
 #include <stdint.h>
 
 #include "raft/membership/divergence.h"
-#include "raft/membership/features.h"
+#include "raft/membership/versions.h"
 #include "raft/net/messages.h"
 #include "raft/net/roster.h"
 
@@ -30,7 +30,7 @@ size_t cluster_status_begin_heartbeat(struct node *n, uint8_t out[ROSTER_BYTES_M
 
 /* Adds the members' part to a lease state for this member. If that has a roster, it then points into `releases`. */
 void cluster_status_fill_state(
-    struct node *n, raft_id to, struct lease_state *state, uint8_t releases[FEATURES_TABLE_SIZE]);
+    struct node *n, raft_id to, struct lease_state *state, uint8_t releases[VERSIONS_TABLE_SIZE]);
 
 void cluster_status_read_request(struct node *n, raft_id from, const struct lease_request *request);
 
@@ -41,7 +41,7 @@ uint64_t cluster_status_majority_age_ms(const struct node *n);
 
 /* A lease request with only the member's part; `own` is divergence_own. It may point into `releases`. */
 struct lease_request cluster_status_request(
-    struct node *n, struct history_point own, uint8_t releases[FEATURES_TABLE_SIZE]);
+    struct node *n, struct history_point own, uint8_t releases[VERSIONS_TABLE_SIZE]);
 
 /* False: this member turns out to be an old backup, and has failed. */
 bool cluster_status_read_state(struct node *n, const struct lease_state *state);

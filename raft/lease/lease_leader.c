@@ -29,7 +29,6 @@
  *   - The leader changes. The new one grants nothing until it knows what is in flight, and then starts with the member
  *     that has something, so that writers see a pause and not an error. If several have, it picks the one that held the
  *     lease last, whose transactions are based on the others'.
- *   - The holder runs an older release, and ignores that the lease is shared: it is revoked after a time slice.
  *   - A member's disk is slow: while other members write, it gets the lease less often or never (applicants.c).
  *   - The leader's own event loop stalls: that time does not count as anybody's silence. */
 #include "raft/lease/lease_leader.h"
@@ -45,7 +44,7 @@
 #include "raft/lease/lease_leader_impl.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/read_lease_leader.h"
-#include "raft/membership/features.h"
+#include "raft/membership/versions.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/proposer.h"
@@ -82,7 +81,7 @@ static void send_state(struct replica *r, raft_id id, const char *address, const
         .roster = roster,
         .roster_len = (uint32_t)roster_len,
     };
-    uint8_t releases[FEATURES_TABLE_SIZE];
+    uint8_t releases[VERSIONS_TABLE_SIZE];
 
     /* The status of the members travels only with the lease of the first database. */
     if (r->id == 0) {
@@ -163,7 +162,7 @@ static bool is_awaited(struct replica *r, bool is_expected)
 {
     struct node *n = r->node;
 
-    return (is_expected || applicants_contend(r)) && features_all(n, FEATURE_AWAITED_LEASE) &&
+    return (is_expected || applicants_contend(r)) &&
            early_commit_is_used(n, r->lease_holder != n->self.id ? r->lease_holder : applicants_next(r));
 }
 
@@ -391,8 +390,7 @@ static void offer_early_commits(struct replica *r)
     for (unsigned i = 0; i < MAX_MEMBERS; i++) {
         const struct applicant *a = &r->lease_leader->applicants[i];
 
-        if (a->id != 0 && a->id != n->self.id && (a->id == r->lease_holder || a->wants || a->in_flight != 0) &&
-            features_all(n, FEATURE_EARLY_COMMIT)) {
+        if (a->id != 0 && a->id != n->self.id && (a->id == r->lease_holder || a->wants || a->in_flight != 0)) {
             early_commit_offer(n, a->id);
         }
     }
@@ -514,14 +512,16 @@ void lease_leader_received(struct node *n, const struct wire_head *from, const s
 
     /* Only requests for the first database carry the member's release and its newest commit time. */
     if (note->database == 0) {
-        features_merge(n, request.releases, request.releases_len);
-        features_reported(n, from->from, from->boot, request.release);
-        features_update(n);
+        versions_merge(n, request.releases, request.releases_len);
+        versions_reported(n, from->from, from->boot, request.release);
+        if (!versions_admit(n, from)) {
+            return;
+        }
         commit_time_note(n->db->store, request.newest_time_us);
     } else if (row != NULL && (request.waiting_writers != 0 || request.in_flight != 0 || request.held_grant != 0)) {
         catalog_want(n, row); /* once it is awake, it asks every member */
     }
-    if (r != NULL && !read_lease_leader_bars_writer(n, from->from)) { /* a member repeats its request */
+    if (r != NULL) {
         lease_leader_update(r, from->from, &request);
         lease_leader_poll(r);
     }

@@ -34,8 +34,7 @@
  *   - The database is asleep here: the member answers that it has nothing in flight, and releases any grant.
  *   - A lease state crosses the release, and still names this member: the member repeats the release.
  *   - The start version does not arrive, because this member is behind: the leader revokes the lease, and the member
- *     releases it without having held it.
- *   - The leader runs an older release: it never calls the lease shared, and revokes it after a time slice. */
+ *     releases it without having held it. */
 #include "raft/lease/lease_member.h"
 
 #include <assert.h>
@@ -48,7 +47,7 @@
 #include "raft/lease/cluster_status.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/libraft/inside.h"
-#include "raft/membership/features.h"
+#include "raft/membership/versions.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/read_index.h"
 #include "raft/replication/submit.h"
@@ -114,7 +113,7 @@ static void send_request(struct replica *r, uint64_t released)
     struct node *n = r->node;
     struct lease_member *m = r->lease_member;
 
-    uint8_t releases[FEATURES_TABLE_SIZE];
+    uint8_t releases[VERSIONS_TABLE_SIZE];
     struct lease_request request;
     struct head_info head;
     const char *address;
@@ -365,17 +364,17 @@ void lease_member_received(struct node *n, const struct wire_head *from, const s
         return;
     }
 
-    /* The settings of the whole cluster travel only with the lease of the first database. */
+    /* What concerns the whole cluster travels only with the lease of the first database. */
+    if (r->id == 0 && state.roster_len != 0) {
+        versions_heartbeat(n, from, &state);
+        if (!versions_admit(n, from)) {
+            return;
+        }
+    }
     if (r->id == 0) {
-        store_set_any_page_size(r->db->store, state.any_page_size);
         commit_time_note(r->db->store, state.newest_time_us);
-        commit_time_enable(r->db->store, state.commit_times);
     }
     lease_member_update(r, &state);
-    if (r->id == 0 && state.roster_len != 0) {
-        features_heartbeat(n, from, &state);
-        read_index_note_leader(n, from->from, features_member_has(n, from->from, FEATURE_OVERLAPPING_READS));
-    }
 
     /* Every state is answered. That shows the leader that this member is alive, and replaces a lost request. */
     send_request(r, 0);

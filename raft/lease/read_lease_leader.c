@@ -22,8 +22,6 @@
  *     nothing, because the member's client processes may still be reading.
  *   - A new leader cannot reach a member: commits wait once, because the member may hold a lease from the earlier leader.
  *   - A holder is removed from the cluster: its record runs out, and a new leader makes one for it.
- *   - A member's release is unknown, because it is joining or has been down since all restarted: leases are granted. If it
- *     turns out to run a release whose writers do not wait, it gets no write lease until those leases have ended.
  *   - Messages are reordered: a release ends only the requests that it names. */
 #include "raft/lease/read_lease_leader.h"
 
@@ -35,7 +33,6 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/lease/read_lease_member.h"
-#include "raft/membership/features.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/proposer.h"
 #include "raft/replication/read_index.h"
@@ -84,8 +81,7 @@ struct read_lease_leader {
     uint64_t removed_until_ms; /* until then, a member that was removed may hold a lease */
     raft_term term;
     raft_index highest_told;
-    uint64_t granted_until_ms; /* when the last lease of this term ends */
-    raft_index polled_last;    /* the end of the log at the last poll */
+    raft_index polled_last; /* the end of the log at the last poll */
     raft_index commit_at_tick[LATE_TICKS];
     raft_index overdue; /* a member that shows less is behind */
     unsigned n_records;
@@ -129,7 +125,7 @@ static struct read_lease_leader *state_in_this_term(struct node *n)
         struct record *h = &l->records[l->n_records++];
 
         h->id = conf->servers[i].id;
-        h->holds_until_ms = features_member_lacks(n, h->id, FEATURE_READ_LEASE) ? 0 : clock_ms() + READ_LEASE_OVER_MS;
+        h->holds_until_ms = clock_ms() + READ_LEASE_OVER_MS;
     }
     return l;
 }
@@ -291,9 +287,6 @@ static void answer(struct node *n, raft_id id, uint64_t request, enum read_lease
 /* Returns READ_LEASE_HELD if the member may have a lease, and otherwise the reason for the refusal. */
 static enum read_lease_state judge_request(const struct node *n, const struct record *h, uint64_t now)
 {
-    if (features_known_to_lack(n, FEATURE_READ_LEASE)) { /* a writer of an older release would not wait */
-        return READ_LEASE_UNANSWERED;
-    }
     if (h->is_slow || now < h->barred_until_ms) {
         return READ_LEASE_SLOW;
     }
@@ -313,13 +306,7 @@ static void handle_request(struct node *n, struct record *h, uint64_t request, u
     /* The member counts as a holder from now on, so that commits during the round wait for it too. */
     h->accepted = request;
     h->holds_until_ms = now + READ_LEASE_OVER_MS;
-    n->read_lease_leader->granted_until_ms = h->holds_until_ms;
     read_index_confirm_lease(n, h->id, request);
-}
-
-bool read_lease_leader_bars_writer(const struct node *n, raft_id id)
-{
-    return clock_ms() < n->read_lease_leader->granted_until_ms && !features_member_supports(n, id, FEATURE_READ_LEASE);
 }
 
 void read_lease_leader_confirmed(struct node *n, raft_id id, uint64_t request, raft_index index)
@@ -378,8 +365,8 @@ void read_lease_leader_expect_writer(struct node *n, raft_id id)
 {
     struct record *h = record_of(n, id);
 
-    if (h != NULL && !h->expects_writer) {
-        h->expects_writer = features_member_has(n, id, FEATURE_READ_LEASE);
+    if (h != NULL) {
+        h->expects_writer = true;
     }
 }
 
@@ -411,9 +398,7 @@ static void tell_writers(struct node *n, struct record *h, uint64_t now)
 static void send_entries_promptly(struct node *n, raft_id id)
 {
     replicate_wanted(n, id, inside_last_index(&n->raft) + 1);
-    if (features_all(n, FEATURE_EARLY_COMMIT)) {
-        replicate_has_notice(n, id, early_commit_offer_to_holder(n, id));
-    }
+    replicate_has_notice(n, id, early_commit_offer_to_holder(n, id));
 }
 
 /* Every member notes a removal, because it may be the next leader. */

@@ -21,9 +21,6 @@ void read_lease_leader_confirmed(struct node *n, raft_id id, uint64_t request, r
 /* A writer on this member is going to wait for the holders. */
 void read_lease_leader_expect_writer(struct node *n, raft_id id);
 
-/* Must this member wait for the write lease, because its writers might not wait for the holders of read leases? */
-bool read_lease_leader_bars_writer(const struct node *n, raft_id id);
-
 /* What all holders but the leader show. Only on the leader. */
 raft_index read_lease_leader_visible(struct node *n);
 

@@ -8,7 +8,7 @@
  *   RPC_READ_LEASE          member to leader: what it shows, and every RENEW_MS a request
  *   RPC_READ_LEASE_ANSWER   leader to member: a grant or a refusal, or what the other holders show
  *
- *   off ──there are other members, and no member runs an older release──▶ idle
+ *   off ──there are other members──▶ idle
  *   idle ──somebody reads──▶ asking: readers wait
  *   asking, waived, held ──it shows the index of a grant──▶ held
  *   asking ──no leader, no answer in time, or a refusal──▶ waived: each reader asks, or goes on at `local`
@@ -41,7 +41,6 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/lease/read_lease_leader.h"
-#include "raft/membership/features.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
 #include "vfs/store/read_lease.h"
@@ -63,7 +62,7 @@ struct read_lease_member {
     unsigned unread_commits;            /* of other members, since the last read. Those applied together count once */
     raft_index counted, counted_before; /* the applied index at the last two counts */
     uint64_t seen_ticks;
-    bool is_possible, is_alone;
+    bool is_alone;
 
     uint64_t request;                /* the newest */
     uint64_t released;               /* answers to requests up to this one are ignored */
@@ -349,7 +348,7 @@ static void report_to_leader(struct node *n, uint64_t now, bool is_tick)
     }
     if (node_is_leader(n)) {
         read_lease_leader_reported(n, n->self.id, n->boot, &report);
-    } else if (leader == 0 || !features_member_has(n, leader, FEATURE_READ_LEASE)) {
+    } else if (leader == 0) {
         return;
     } else if (is_urgent || m->shown != m->awaited) {
         rpc_send(n, address, leader, read_lease_report_encode(&report));
@@ -425,11 +424,8 @@ void read_lease_member_poll(struct node *n)
         m->term = n->raft.current_term;
         forget_requests(m);
     }
-    if (is_tick || !m->is_possible) {
-        m->is_possible = n->raft.configuration.n > 1 && !features_known_to_lack(n, FEATURE_READ_LEASE);
-    }
     m->is_alone = is_alone(n);
-    if (m->is_possible && n->state != NODE_FAILED) {
+    if (n->raft.configuration.n > 1 && n->state != NODE_FAILED) {
         keep_lease(n, now);
     } else {
         turn_off(n);
@@ -445,13 +441,6 @@ void read_lease_member_poll(struct node *n)
 
 /* ---- writers ---- */
 
-static bool has_older_leader(const struct node *n)
-{
-    raft_id leader = n->running && n->leader_ready ? node_leader(n, NULL) : 0;
-
-    return leader != 0 && features_member_lacks(n, leader, FEATURE_READ_LEASE);
-}
-
 /* Notes that a writer waits for this index, and returns the highest one that all holders of read leases show. */
 raft_index read_lease_visible(struct replica *r, raft_index awaited)
 {
@@ -463,10 +452,6 @@ raft_index read_lease_visible(struct replica *r, raft_index awaited)
         m->awaited = awaited;
     }
     if (visible < awaited) {
-        /* Such a leader grants no leases, and sends no notice to wait for. */
-        if (has_older_leader(n)) {
-            return awaited;
-        }
         m->awaited_ms = node_now(n);
     }
     return visible;

@@ -36,9 +36,9 @@
 #include "raft/identity/owning_member.h"
 #include "raft/identity/root.h"
 #include "raft/membership/change.h"
-#include "raft/membership/features.h"
 #include "raft/membership/join.h"
 #include "raft/membership/roles.h"
+#include "raft/membership/versions.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
 #include "vfs/util/data_dir.h"
@@ -93,8 +93,7 @@ static bool role_to_inherit(const struct node *n, const struct raft_server *s, e
     return *role != MEMBER_STANDBY || change_was_demoted(n, s->id);
 }
 
-/* Gives the new member the role of the one that was removed for it. That is done before the process is told its id, so
- * that it holds even if its release knows nothing of inheriting. */
+/* Gives the new member the role of the one that was removed for it. That is done before the process is told its id. */
 static void hand_down_role(struct node *n, uint64_t boot, raft_id id)
 {
     const struct heir *heir = find_heir(n->admit, boot);
@@ -447,8 +446,7 @@ static bool redirect(struct node *n, struct requester *a, const struct joiner_na
     return true;
 }
 
-/* Turns away a file that is another database of the same program, and returns whether it has. A process of an older
- * release cannot be redirected, and is refused instead (ext/member/environment.h). */
+/* Turns away a file that is another database of the same program, and returns whether it has. */
 static bool refuse_other_name(struct node *n, struct requester *a, const struct join_request *request)
 {
     const struct joiner_names names = names_of(request);
@@ -466,20 +464,6 @@ static bool refuse_other_name(struct node *n, struct requester *a, const struct 
         "files that join one cluster become the same database. Set DUST_DB to the one file that is to be replicated",
         name, own);
     requester_answer(n, a, RPC_JOIN_REPLY, DUST_REFUSED, text);
-    return true;
-}
-
-/* Turns away a process with a host name until all members support that, and returns whether it has. Version 0.1.0
- * cannot read the messages of a member whose address has a host name. */
-static bool refuse_host_name(struct node *n, struct requester *a)
-{
-    char text[ERR_TEXT_MAX];
-
-    if (features_all(n, FEATURE_HOST_NAMES)) {
-        return false;
-    }
-    features_explain(n, FEATURE_HOST_NAMES, "a host name as a member's address", text, sizeof text);
-    requester_answer(n, a, RPC_JOIN_REPLY, DUST_AGAIN, text);
     return true;
 }
 
@@ -519,7 +503,8 @@ void admit_received(struct node *n, const struct note *note)
     struct join_request request = join_request_decode(note);
     struct requester a = {.from = 0, .request = request.request};
     struct address address;
-    const char *leader, *why;
+    const char *leader;
+    struct err e;
 
     if (request.address_len == 0 || request.address_len >= sizeof a.address || (join_active(n) && !n->forming)) {
         return;
@@ -529,17 +514,13 @@ void admit_received(struct node *n, const struct note *note)
         strcmp(address.text, a.address) != 0 || !may_answer(n, &address)) {
         return; /* nobody to answer: a member asks with an address that it listens on */
     }
-    if (node_is_leader(n) && !features_allow_joiner(n, request.release, &why)) {
-        requester_answer(n, &a, RPC_JOIN_REPLY, DUST_REFUSED, why);
+    if (versions_check_joiner(a.address, request.release, &e) != DUST_OK) {
+        report_warning(&n->db->report, "%s", e.text);
+        requester_answer(n, &a, RPC_JOIN_REPLY, DUST_REFUSED, e.text);
         return;
     }
     if (node_is_leader(n)) {
-        bool is_refused = refuse_other_name(n, &a, &request);
-
-        if (!is_refused && address.is_name) {
-            is_refused = refuse_host_name(n, &a);
-        }
-        if (!is_refused) {
+        if (!refuse_other_name(n, &a, &request)) {
             leader_join(n, &a, &request);
         }
         return;

@@ -25,8 +25,7 @@
  * Failure cases
  *   - A message is lost: probes are repeated, and each reply carries the whole state.
  *   - Two candidates compete: the worse one withdraws when it sees the better one, which frees its promises.
- *   - A candidate restarts or loses its disk: it replies without its ballot. Until then its promises hold.
- *   - A member with a database probes version 0.1.0, whose leader adds it: it asks to be removed again. */
+ *   - A candidate restarts or loses its disk: it replies without its ballot. Until then its promises hold. */
 #include "raft/membership/bootstrap.h"
 
 #include <assert.h>
@@ -45,7 +44,6 @@
 #define GRACE_MS 2000u     /* after the start, for silent members to reply: one may have a cluster or a database */
 #define LINGER_MS 2000u    /* a member that refuses goes on replying, so that the others see the reason too */
 #define CONFLICT_MS 10000u /* with two databases and no quorum, for the other members to start and see it */
-#define REMOVAL_MS 300u    /* for a request to be removed to leave */
 
 /* The new members that this one sees, itself included. */
 struct census {
@@ -273,7 +271,7 @@ static void refuse_databases(struct node *n)
     refuse_in(n, CONFLICT_MS);
 }
 
-static void refuse_to_join(struct node *n, const char *member, uint64_t ms)
+static void refuse_to_join(struct node *n, const char *member)
 {
     err_set(&n->bootstrap->refusal, DUST_REFUSED,
         "%s is not empty, and %s already has a cluster: joining would replace the database's contents. Move the "
@@ -281,7 +279,7 @@ static void refuse_to_join(struct node *n, const char *member, uint64_t ms)
         "instead, save their data with `dust recover`, move their files away, and start them all again",
         n->db->path, member);
     n->bootstrap->turned_away = true;
-    refuse_in(n, ms);
+    refuse_in(n, 0);
 }
 
 /* Promises to support this contact's ballot, and gives up this member's own. NULL ends the promise. */
@@ -407,7 +405,7 @@ static void decide(struct node *n)
     }
     b->able = sees_quorum && has_waited_for_silent(n, &s);
     if (s.forming != NULL && n->opt.has_data) {
-        refuse_to_join(n, s.forming->advertised, 0);
+        refuse_to_join(n, s.forming->advertised);
     } else if (s.forming != NULL) {
         promise(n, s.forming);
     } else if (yields_to_best(b, &s, &own)) {
@@ -550,27 +548,14 @@ bool bootstrap_request_received(struct node *n, const struct note *note)
     return true;
 }
 
-/* Undoes a join that was not meant: the leader of an older release has taken a probe for a request to join. */
-static void ask_for_removal(struct node *n, const struct wire_head *leader, const struct join_reply *added)
-{
-    struct change_request request = {.request = n->boot, .what = CHANGE_REMOVE, .member_id = added->member_id};
-
-    /* The request has to come from a member, so take on the new identity for this one message. */
-    memcpy(n->self.cluster.b, leader->cluster, sizeof n->self.cluster.b);
-    n->self.id = added->member_id;
-    rpc_send(n, leader->address, leader->from, change_request_encode(&request));
-    n->self.id = 0;
-    n->self.cluster = (struct vid){{0}};
-}
-
 /* Gives up bootstrapping because `member` has a cluster. This member joins that, or refuses if it has a database. */
-static void cluster_found(struct node *n, const char *member, uint64_t linger_ms)
+static void cluster_found(struct node *n, const char *member)
 {
     struct bootstrap *b = n->bootstrap;
     struct bootstrap_file file = {.nonce = b->file.nonce, .expect = b->file.expect, .formed = true};
 
     if (n->opt.has_data) {
-        refuse_to_join(n, member, linger_ms);
+        refuse_to_join(n, member);
     } else if (!b->file.formed && save(n, &file)) {
         n->forming = b->able = false;
         b->ballot = b->refuse_ms = 0;
@@ -587,20 +572,6 @@ void bootstrap_reply_received(struct node *n, const struct wire_head *from, cons
     if (!b->has_file || b->chosen || n->state == NODE_FAILED || note->req != contacts_request(n)) {
         return;
     }
-
-    /* Version 0.1.0 takes a probe for a request to join. Its answer shows that it has a cluster, and it may have added
-     * this member. */
-    if (note->kind == RPC_JOIN_REPLY) {
-        struct join_reply added = join_reply_decode(note);
-
-        if (is_new(n) && n->opt.has_data && note->code == DUST_OK) {
-            ask_for_removal(n, from, &added);
-        }
-        if (is_new(n)) {
-            cluster_found(n, from->address, REMOVAL_MS);
-        }
-        return;
-    }
     k = contacts_replied(n, &b->contacts, from, note);
     if (k == NULL || !is_new(n)) {
         return;
@@ -609,7 +580,7 @@ void bootstrap_reply_received(struct node *n, const struct wire_head *from, cons
         return; /* a survivor of the lost cluster */
     }
     if (k->reply.state == PROBE_FORMED) {
-        cluster_found(n, k->advertised, 0);
+        cluster_found(n, k->advertised);
     } else if (bootstrap_is_released(b, k)) {
         promise(n, NULL);
     }

@@ -29,7 +29,7 @@ void bootstrap_describe(const struct node *n, char *text, size_t size);
 /* RPC_JOIN has arrived. True: it is dealt with, and the process that asks is not to be added. */
 bool bootstrap_request_received(struct node *n, const struct note *note);
 
-/* RPC_PROBE_REPLY has arrived; or RPC_JOIN_REPLY, with which version 0.1.0 answers a probe. */
+/* RPC_PROBE_REPLY has arrived. */
 void bootstrap_reply_received(struct node *n, const struct wire_head *from, const struct note *note);
 
 #endif

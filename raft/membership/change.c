@@ -20,7 +20,6 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/clone_check.h"
-#include "raft/membership/features.h"
 #include "raft/membership/roles.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/fsm.h"
@@ -341,18 +340,6 @@ void change_roster(struct node *n, const struct roster *r)
 
 /* ---- as the leader ---- */
 
-bool change_refuse_spare(struct node *n, struct requester *a)
-{
-    char text[ERR_TEXT_MAX];
-
-    if (!features_known_to_lack(n, FEATURE_SHAPE)) {
-        return false;
-    }
-    features_explain(n, FEATURE_SHAPE, "making a member a spare", text, sizeof text);
-    requester_answer(n, a, RPC_CHANGE_REPLY, DUST_REFUSED, text);
-    return true;
-}
-
 /* What a kind of change does to the configuration. */
 static int effect_of(int kind)
 {
@@ -423,9 +410,6 @@ void change_lead(struct node *n, struct requester *a, int kind, raft_id id)
     if (s == NULL) {
         snprintf(text, sizeof text, "there is no member %llu in this cluster", (unsigned long long)id);
         requester_answer(n, a, RPC_CHANGE_REPLY, DUST_NOTFOUND, text);
-        return;
-    }
-    if (kind == CHANGE_SPARE && change_refuse_spare(n, a)) {
         return;
     }
     if ((what == CHANGE_PROMOTE && s->role == RAFT_VOTER) || (what == CHANGE_DEMOTE && s->role == RAFT_STANDBY)) {

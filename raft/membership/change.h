@@ -77,9 +77,6 @@ bool change_was_demoted(const struct node *n, raft_id id);
 /* Remember that it was, or that it was not. */
 void change_note_demoted(struct node *n, raft_id id, bool demoted);
 
-/* Refuse CHANGE_SPARE, and return true, if a member runs a release that does not know it. */
-bool change_refuse_spare(struct node *n, struct requester *a);
-
 /* Remember the demotions that the leader's status heartbeat lists. */
 void change_roster(struct node *n, const struct roster *r);
 

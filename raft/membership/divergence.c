@@ -22,12 +22,10 @@
  *   - Neither history has a majority, because voters are down or evenly split: the dispute lasts until more voters
  *     report, or until the operator removes a member.
  *   - A report is ahead of the leader, or older than the leader remembers: it is ignored, and the next one counts.
- *   - A voter applies nothing, because it waits for a repair, or it runs 0.1.0: after an election timeout of such reports
+ *   - A voter applies nothing, because it waits for a repair: after an election timeout of such reports
  *     the leader no longer waits for it. Only then can a diverged leader acknowledge a commit. Likewise, a follower waits
  *     for such a point for an election timeout, and then takes the newest. If it cannot compare that one, because a
- *     database of its own waits for a repair, its reads go ahead, and later points are compared as they come.
- *   - A member of an older release reports nothing, and so counts for neither side. A leader of an older release sends
- *     its own point unconfirmed, and a follower that differs stops. */
+ *     database of its own waits for a repair, its reads go ahead, and later points are compared as they come. */
 #include "raft/membership/divergence.h"
 
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* Members tell each other where their HTTP servers are. The URLs are kept in memory only, and expire.
  *
  * The server renews its member's URL by calling dust_advertise_http. The member sends the URL straight to every other
- * member that supports the message, so no leader is involved. It sends at once when the URL or the set of receivers
+ * member, so no leader is involved. It sends at once when the URL or the set of receivers
  * changes, and then at doubling intervals of up to a second, because a message can be lost.
  *
  *   silent ──a URL is set──▶ announcing ──it is withdrawn or expires──▶ withdrawing ──five messages──▶ silent
@@ -14,8 +14,7 @@
  *   - The server's process ends: its URL expires on its own member, which withdraws it.
  *   - The member dies or is cut off: its URL expires on the others.
  *   - The member restarts: the others drop its URL as soon as they learn of the new incarnation.
- *   - A receiver joins or restarts: the leader's status heartbeat names its incarnation, which changes the set.
- *   - A receiver runs an older release: it is sent nothing. */
+ *   - A receiver joins or restarts: the leader's status heartbeat names its incarnation, which changes the set. */
 #include "raft/membership/http_urls.h"
 
 #include <stdio.h>
@@ -24,7 +23,6 @@
 
 #include "raft/core/member_records.h"
 #include "raft/core/rpc.h"
-#include "raft/membership/features.h"
 #include "vfs/util/clock.h"
 
 #define LIFETIME_MS 5000U
@@ -78,11 +76,6 @@ static void get_own(struct node *n, char out[HTTP_URL_MAX])
     }
 }
 
-static bool is_receiver(const struct node *n, raft_id id)
-{
-    return id != n->self.id && features_member_has(n, id, FEATURE_HTTP_URL);
-}
-
 /* Returns a number that changes when a receiver joins, leaves or restarts. */
 static uint64_t receivers_checksum(const struct node *n)
 {
@@ -90,7 +83,7 @@ static uint64_t receivers_checksum(const struct node *n)
     uint64_t sum = 0;
 
     for (unsigned i = 0; i < conf->n; i++) {
-        if (is_receiver(n, conf->servers[i].id)) {
+        if (conf->servers[i].id != n->self.id) {
             sum += conf->servers[i].id + starts_known(&n->starts, conf->servers[i].id);
         }
     }
@@ -102,7 +95,7 @@ static void send_to_all(struct node *n, const char *url)
     const struct raft_configuration *conf = &n->raft.configuration;
 
     for (unsigned i = 0; i < conf->n; i++) {
-        if (is_receiver(n, conf->servers[i].id)) {
+        if (conf->servers[i].id != n->self.id) {
             rpc_send(n, node_address(n, &conf->servers[i]), conf->servers[i].id, http_url_encode(url));
         }
     }

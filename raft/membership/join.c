@@ -25,6 +25,7 @@
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/contacts.h"
 #include "raft/membership/roles.h"
+#include "raft/membership/versions.h"
 #include "raft/net/messages.h"
 #include "raft/transfer/receiver.h"
 #include "vfs/util/patterns.h"
@@ -239,7 +240,7 @@ static void describe_wait(const struct node *n, struct err *why)
     }
     if (bootstrap_may_join(n) && address_is_name(n->address)) {
         err_add(
-            why, ". The members have to be able to resolve %.100s, and version 0.1.0 ignores a host name", n->address);
+            why, ". The members have to be able to resolve %.100s", n->address);
     }
 }
 
@@ -269,6 +270,22 @@ static void ask(struct node *n)
     }
 }
 
+/* Ends the join if the leader is too old, which shows only after it has added this member. Returns whether it has ended. */
+static bool fail_if_leader_is_refused(struct node *n)
+{
+    raft_id leader = n->running ? node_leader(n, NULL) : 0;
+    struct err e;
+
+    if (leader == 0 || versions_check_member(n, leader, starts_known(&n->starts, leader), &e) == DUST_OK) {
+        return false;
+    }
+    err_add(&e, ". That member has already added this one: run dust_remove(%llu) there", (unsigned long long)n->self.id);
+    e.code = DUST_REFUSED;
+    n->join->joining = false;
+    n->events->fail(n, &e);
+    return true;
+}
+
 /* Ask the members we were told of; and once taken in, see whether we have arrived. */
 void join_tick(struct node *n)
 {
@@ -287,6 +304,9 @@ void join_tick(struct node *n)
     }
     if (n->forming) {
         return; /* bootstrap_wait.c has the time limit */
+    }
+    if (fail_if_leader_is_refused(n)) {
+        return;
     }
     self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (restart.c) */
     if (self != NULL && n->raft.last_applied >= j->join_index && n->db->page_size != 0 &&

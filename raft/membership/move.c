@@ -30,7 +30,6 @@
 #include "raft/core/state.h"
 #include "raft/libraft/readdress.h"
 #include "raft/membership/change.h"
-#include "raft/membership/features.h"
 #include "raft/membership/join.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
@@ -43,8 +42,7 @@
 #define WARN_MS 10000u
 
 struct move {
-    uint64_t led_ticks;       /* when this member last had a leader */
-    uint64_t explained_ticks; /* when it last said why a host name cannot be committed */
+    uint64_t led_ticks; /* when this member last had a leader */
     bool warned;
 };
 
@@ -212,29 +210,12 @@ static void search(struct node *n)
         n->move->warned = true;
         report(&n->db->report, DUST_NOLEADER,
             "this member has moved from %s to %s, and no leader has reached it there. If other members have moved too, "
-            "give their addresses with join=. If a member still runs dust 0.1.0, upgrade it or go back to the old "
-            "address",
+            "give their addresses with join=.",
             self->address, n->address);
     }
 }
 
 /* ---- committing ---- */
-
-/* May this address go into the configuration? A host name may not until all members support that, which is logged. */
-static bool may_commit(struct node *n, const char *address)
-{
-    char why[ERR_TEXT_MAX];
-
-    if (!address_is_name(address) || features_all(n, FEATURE_HOST_NAMES)) {
-        return true;
-    }
-    if (n->ticks - n->move->explained_ticks >= WARN_MS / TICK_MS) {
-        n->move->explained_ticks = n->ticks;
-        features_explain(n, FEATURE_HOST_NAMES, "a host name as a member's address", why, sizeof why);
-        report(&n->db->report, DUST_VERSION, "%s", why);
-    }
-    return false;
-}
 
 /* Fills in the address that each server is to have. Returns whether any differs from the configuration. */
 static bool wanted_addresses(struct node *n, const char *wanted[MAX_MEMBERS])
@@ -244,9 +225,6 @@ static bool wanted_addresses(struct node *n, const char *wanted[MAX_MEMBERS])
 
     for (unsigned i = 0; i < conf->n; i++) {
         wanted[i] = node_address(n, &conf->servers[i]);
-        if (strcmp(wanted[i], conf->servers[i].address) != 0 && !may_commit(n, wanted[i])) {
-            wanted[i] = conf->servers[i].address;
-        }
     }
     while (conflict) { /* each round puts a server back at its committed address, and those are distinct */
         conflict = differs = false;

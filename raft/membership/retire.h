@@ -17,7 +17,7 @@
  *   - The old members commit before they reach the survivor, or had commits that it lacked: each finds that in its log,
  *     and records it for the doctor.
  *   - Only the old leader calls: once that has retired, the others call as candidates.
- *   - The old members are of a release before 0.6.0, or have another key: both clusters go on. */
+ *   - The old members have another key: both clusters go on. */
 #ifndef DUST_RAFT_MEMBERSHIP_RETIRE_H
 #define DUST_RAFT_MEMBERSHIP_RETIRE_H
 

@@ -6,7 +6,6 @@
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/membership/change.h"
-#include "raft/membership/features.h"
 #include "vfs/util/numbers.h"
 
 #define PERIOD_MS 1000U
@@ -60,12 +59,7 @@ static void load_once(struct node *n)
     }
 }
 
-static bool can_tell(const struct node *n, raft_id leader)
-{
-    return node_is_leader(n) || features_member_has(n, leader, FEATURE_SHAPE);
-}
-
-/* Sends the shape to the members that support it: the leader to all, and any other member to the leader. */
+/* Sends the shape to the members: the leader to all, and any other member to the leader. */
 static void send_shape(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -75,15 +69,12 @@ static void send_shape(struct node *n)
 
     note.data_len = (uint32_t)shape_encode(roles_shape(n), &n->self.cluster, bytes);
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        if (s->id != n->self.id && (node_is_leader(n) || s->id == leader) &&
-            features_member_has(n, s->id, FEATURE_SHAPE)) {
+        if (s->id != n->self.id && (node_is_leader(n) || s->id == leader)) {
             rpc_send(n, node_address(n, s), s->id, note);
         }
     }
     n->roles->due_ms = node_now(n) + PERIOD_MS;
-
-    /* A leader whose release is not known yet has not been told. roles_tick tells it as soon as it can. */
-    n->roles->told_leader = can_tell(n, leader) ? leader : 0;
+    n->roles->told_leader = leader;
 }
 
 /* Makes this the member's shape, and saves it. The leader also sends it to all. */
@@ -124,16 +115,7 @@ void roles_received(struct node *n, const struct note *note)
     }
 }
 
-/* Does the leader run a release without shapes? Such a leader changes roles without telling anybody, so the shape would
- * soon be wrong. */
-static bool is_led_by_older_release(const struct node *n, raft_id leader)
-{
-    return leader != 0 && leader != n->self.id && n->leader_ready && features_known_to_lack(n, FEATURE_SHAPE) &&
-           !features_member_has(n, leader, FEATURE_SHAPE);
-}
-
-/* Sends the shape once a second, and at once to a new leader. Under a leader of an older release, it empties the shape
- * instead. */
+/* Sends the shape once a second, and at once to a new leader. */
 void roles_tick(struct node *n)
 {
     struct roles *r = n->roles;
@@ -143,11 +125,7 @@ void roles_tick(struct node *n)
     if (r->shape.term == 0 || leader == 0) {
         return;
     }
-    if (is_led_by_older_release(n, leader)) {
-        if (r->shape.term < n->raft.current_term) {
-            keep(n, &(struct shape){.term = n->raft.current_term});
-        }
-    } else if (node_now(n) >= r->due_ms || (r->told_leader != leader && can_tell(n, leader))) {
+    if (node_now(n) >= r->due_ms || r->told_leader != leader) {
         send_shape(n);
     }
 }

@@ -18,7 +18,6 @@
  *   - The file is lost, damaged or cannot be written: the member learns the shape from the others.
  *   - A new leader has missed an edit: the others tell it when they hear of its term. If it edits before that, or the
  *     old leader reached nobody, the edit is lost, and a role may have to be given again.
- *   - A member of 0.3.0 that was made a spare is one only by the shape. It is a standby once such a release has led.
  *   - A change fails after its edit: the leader counts the voters and spares again.
  *
  * Event loop only. */

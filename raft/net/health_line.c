@@ -104,15 +104,13 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
 /* Reads the line at this position of a note. False: the note has no such line. */
 bool health_decode(const struct note *note, unsigned position, struct health_line *out)
 {
-    uint8_t p[HEALTH_LINE_SIZE] = {0};
+    const uint8_t *p;
 
-    /* num[0] is the size of the sender's lines. The shortest, those of version 0.3.0, end at OFF_AWAITED_LOCKS. */
-    if (note->num[0] < OFF_AWAITED_LOCKS || position >= note->data_len / note->num[0]) {
+    /* num[0] is the size of the sender's lines. Those of a newer release may be longer. */
+    if (note->num[0] < HEALTH_LINE_SIZE || position >= note->data_len / note->num[0]) {
         return false;
     }
-
-    /* A shorter line of an older release ends in zeros here, and a longer one of a newer release is cut. */
-    memcpy(p, note->data + position * note->num[0], note->num[0] < sizeof p ? note->num[0] : sizeof p);
+    p = note->data + position * note->num[0];
     *out = (struct health_line){.id = get64(p + OFF_ID),
         .flags = get32(p + OFF_FLAGS),
         .age_ms = get32(p + OFF_AGE),

@@ -15,11 +15,7 @@
  *   110  1  lacks_starts           140  8  unheard                148  4  unheard_ms
  *   152  1  pings
  *
- * The lines of version 0.3.0 end at 56, those of 0.4.0 at 108 and those of 0.5.0 at 140, also those that they pass on. The rest then
- * counts as zeros.
- *
- * If the first number is 0, the second is a member, and the data is its start records (identity/start_record.h). Those two versions
- * find no line in such a note.
+ * If the first number is 0, the second is a member, and the data is its start records (identity/start_record.h).
  *
  * All integers are little-endian. */
 #ifndef DUST_RAFT_NET_HEALTH_LINE_H
@@ -45,8 +41,7 @@ enum health_flag {
     HEALTH_NO_READ_LEASE = 1 << 6, /* it has readers, but is too slow or too far behind for a lease */
 };
 
-/* The upper 24 flags are a Bloom filter of the targets that the member goes on archiving to. Versions up to 0.3.0 set none of
- * them, and pass them on. */
+/* The upper 24 flags are a Bloom filter of the targets that the member goes on archiving to. */
 #define HEALTH_TARGETS 0xffffff00U
 
 /* The flags that stand for this target. */
@@ -54,7 +49,7 @@ uint32_t health_target_flags(const char *url);
 
 /* They are part of the wire format. Of several, a member names the highest. */
 enum member_condition {
-    CONDITION_UNKNOWN, /* the line has come from an older release, or through one */
+    CONDITION_UNKNOWN, /* a leader of 0.8.0 has made the line up, for a voter that it has retired */
     CONDITION_SOUND,
     CONDITION_CATCHING_UP,
     CONDITION_DATABASE_MISSING,

@@ -9,10 +9,9 @@
 #define LEASE_LEADER_READY 1u
 #define LEASE_REVOKED 2u
 #define LEASE_DISPUTED 4u
-#define LEASE_ANY_PAGE_SIZE 8u
 #define LEASE_SHARED 16u
-#define LEASE_COMMIT_TIMES 32u
 #define LEASE_AWAITED 64u
+#define LEASE_FOR_0_8_0 (8U | 32U) /* always set: its members may change the page size, and record commit times */
 
 struct note status_reply_encode(enum rpc_kind kind, uint64_t request, int code, const char *text)
 {
@@ -83,9 +82,8 @@ struct note lease_state_encode(const struct lease_state *m)
         .num[0] = m->holder,
         .num[1] = m->grant,
         .num[2] = (m->leader_ready ? LEASE_LEADER_READY : 0) | (m->revoked ? LEASE_REVOKED : 0) |
-                  (m->disputed ? LEASE_DISPUTED : 0) | (m->any_page_size ? LEASE_ANY_PAGE_SIZE : 0) |
-                  (m->shared ? LEASE_SHARED : 0) | (m->commit_times ? LEASE_COMMIT_TIMES : 0) |
-                  (m->awaited ? LEASE_AWAITED : 0),
+                  (m->disputed ? LEASE_DISPUTED : 0) | (m->shared ? LEASE_SHARED : 0) |
+                  (m->awaited ? LEASE_AWAITED : 0) | LEASE_FOR_0_8_0,
         .req = m->early_index,
         .num[3] = m->commit_index,
         .num[4] = m->member_clock_ms,
@@ -112,10 +110,8 @@ struct lease_state lease_state_decode(const struct note *note)
         .leader_ready = (note->num[2] & LEASE_LEADER_READY) != 0,
         .revoked = (note->num[2] & LEASE_REVOKED) != 0,
         .disputed = (note->num[2] & LEASE_DISPUTED) != 0,
-        .any_page_size = (note->num[2] & LEASE_ANY_PAGE_SIZE) != 0,
         .shared = (note->num[2] & LEASE_SHARED) != 0,
         .awaited = (note->num[2] & LEASE_AWAITED) != 0,
-        .commit_times = (note->num[2] & LEASE_COMMIT_TIMES) != 0,
         .newest_time_us = get64(note->id[2].b),
         .commit_index = note->num[3],
         .early_index = note->req,
@@ -304,17 +300,6 @@ struct clone_notice clone_notice_decode(const struct note *note)
     return (struct clone_notice){
         .known_incarnation = note->num[0],
     };
-}
-
-struct note release_probe_encode(enum rpc_kind kind, struct release own)
-{
-    return (struct note){.kind = (uint16_t)kind, .num[7] = release_pack(own)};
-}
-
-bool release_probe_decode(const struct note *note, struct release *out)
-{
-    *out = release_unpack(note->num[7]);
-    return (note->kind == RPC_FETCH || note->kind == RPC_FETCH_REPLY) && note->req == 0 && note->num[0] == 0;
 }
 
 struct note read_index_request_encode(const struct read_index_request *m)

@@ -5,7 +5,7 @@
  * snapshot transfer are in fetch.h.
  *
  * A slot that is zero is not sent, and a slot that the receiver does not know is ignored. So a message can gain a field
- * whose zero value means "as before" without breaking members of an older release.
+ * whose zero value means "as before" without breaking members of the previous release.
  *
  * Pure functions; any thread. Decoding checks nothing: the values come from another member, and the handler has to
  * validate them. Pointers in a decoded message lead into the note, and those in an encoded note into the message. */
@@ -46,8 +46,7 @@ enum rpc_kind {
     RPC_CATALOG,           /* member to leader: note.data creates, drops or renames; gets RPC_CHANGE_REPLY */
     RPC_SCHEMA_WAIT,       /* member to leader: schema_wait_encode; gets RPC_CHANGE_REPLY */
     RPC_SHOWN,             /* struct shown */
-    RPC_VIEWS,             /* sent only by version 0.4.0, and ignored */
-    RPC_SHAPE,             /* note.data is a shape (identity/shape.h) */
+    RPC_SHAPE = 29,        /* note.data is a shape (identity/shape.h) */
     RPC_READ_LEASE,        /* struct read_lease_report */
     RPC_READ_LEASE_ANSWER, /* struct read_lease_answer */
     RPC_RETIRE,            /* struct retire_notice */
@@ -114,8 +113,6 @@ struct lease_state {
     bool revoked;               /* the leader wants the lease back */
     bool shared;                /* other members write too: the holder is to release the lease whenever it is idle */
     bool awaited;               /* a distant member waits: then even a busy holder does not wait for its commits */
-    bool any_page_size;         /* all members support it (membership/features.c) */
-    bool commit_times;          /* likewise */
     uint64_t newest_time_us;    /* the newest commit time that the leader knows (vfs/store/commit_time.h) */
     struct vid last_proposed;   /* the version that a new holder has to start from */
     uint64_t commit_index;      /* the leader's */
@@ -148,7 +145,7 @@ struct lease_request {
     uint64_t member_clock_ms;
     uint64_t leader_clock_ms; /* echoed from the last lease state of this term; 0: none has arrived */
     uint64_t newest_time_us;  /* the newest commit time that the member knows */
-    struct release release;   /* the member's own (membership/features.c) */
+    struct release release;   /* the member's own (membership/versions.c) */
     const uint8_t *releases;  /* optional: those of the other members (release.h) */
     uint32_t releases_len;
 };
@@ -221,7 +218,7 @@ struct join_request {
      * the end of its whole path, each followed by a NUL. A release that does not know a text passes it on or ignores it. */
     const uint8_t *names;
     uint32_t names_len;
-    struct release release; /* of the joining process (membership/features.c) */
+    struct release release; /* of the joining process (membership/versions.c) */
 };
 struct note join_request_encode(const struct join_request *m);
 struct join_request join_request_decode(const struct note *note);
@@ -278,11 +275,6 @@ struct clone_notice {
 struct note clone_notice_encode(const struct clone_notice *m);
 struct clone_notice clone_notice_decode(const struct note *note);
 
-/* One follower asks another for its release with an RPC_FETCH for page 0, and gets an RPC_FETCH_REPLY. Version 0.1.0
- * refuses that request without logging anything, and its refusal decodes as a release that reports nothing. */
-struct note release_probe_encode(enum rpc_kind kind, struct release own);
-bool release_probe_decode(const struct note *note, struct release *out);
-
 /* ---- linearizable reads (replication/read_index.c) ---- */
 
 /* Member to leader: which index is committed? A member that may have been removed sends it, with an entry of its
@@ -291,7 +283,7 @@ struct read_index_request {
     uint64_t request;
     uint64_t last_index; /* an entry in the sender's log */
     uint64_t last_term;  /* that entry's term; 0: no entry is given */
-    uint64_t term;       /* the sender's; 0 without FEATURE_OVERLAPPING_READS */
+    uint64_t term;       /* the sender's; 0: no reader waits for the answer */
 };
 struct note read_index_request_encode(const struct read_index_request *m);
 struct read_index_request read_index_request_decode(const struct note *note);

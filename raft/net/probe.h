@@ -1,7 +1,6 @@
 /* probe - the two messages with which new members find each other, or a cluster (membership/bootstrap.c).
  *
- * A probe is an RPC_JOIN with a tag. A member of this release only answers it, with RPC_PROBE_REPLY. Version 0.1.0
- * takes it for a request to join and answers with RPC_JOIN_REPLY, which shows that it has a cluster.
+ * A probe is an RPC_JOIN with a tag. A member only answers it, with RPC_PROBE_REPLY.
  *
  * Pure functions; any thread. As in messages.h, decoding checks nothing. */
 #ifndef DUST_RAFT_NET_PROBE_H

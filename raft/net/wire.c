@@ -23,7 +23,7 @@
  *                         req 8 (2), num[i] 8 (3 to 10), id[i] 16 (11 to 13), text length 4 and text (14),
  *                         data length 4 and data (15). If bit 15 of the kind is set, a database id 8 follows the mask
  *
- * An address length of 255 is followed by one more byte, which is added to it. Version 0.1 accepts at most 63.
+ * An address length of 255 is followed by one more byte, which is added to it.
  *
  * Payloads of entries are a non-zero multiple of 8 bytes long, as all that dust and libraft make are, and fit into the log
  * (LOG_ENTRY_MAX). */

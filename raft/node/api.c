@@ -15,9 +15,9 @@
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
 #include "raft/membership/committed.h"
-#include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
+#include "raft/membership/versions.h"
 #include "raft/node/node_impl.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/proposer.h"
@@ -247,7 +247,7 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
 
         /* `conf` is a copy only if it is the committed configuration, and a newer one is not committed yet. */
         m->superseded = conf != &n->raft.configuration;
-        features_version(n, m->id, m->version);
+        versions_text(n, m->id, m->version);
         http_urls_get(n, m->id, m->http);
         if (m->is_self) {
             m->has_match = true;
@@ -441,9 +441,6 @@ static void change_run(struct node *n, struct job *job)
     struct requester who = {.call = call};
     struct change_request request = {.what = call->arg[0], .member_id = call->arg[1]};
 
-    if (request.what == CHANGE_SPARE && change_refuse_spare(n, &who)) {
-        return; /* a leader of an older release would not understand the request */
-    }
     if (node_is_leader(n)) {
         change_lead(n, &who, (int)request.what, request.member_id);
     } else {

@@ -1,8 +1,8 @@
 /* Incoming messages. Only those encrypted for this incarnation get here (net/channel.c).
  *
  * A message is dropped unless it is well-formed, from this cluster, addressed to this member, and sent by another
- * member that is not a clone. The messages of a join are exempt, because the joining process has no identity yet. A
- * leader also drops messages from former members, and tells them that they were removed.
+ * member that is neither a clone nor too old. The messages of a join are exempt, because the joining process has no
+ * identity yet. A leader also drops messages from former members, and tells them that they were removed.
  *
  * libraft's messages then go through the guard to libraft, and dust's own to the part that they are for. */
 #include "raft/node/dispatch.h"
@@ -28,13 +28,13 @@
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
-#include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/retire.h"
 #include "raft/membership/roles.h"
 #include "raft/membership/superseded.h"
+#include "raft/membership/versions.h"
 #include "raft/replication/early_commit.h"
 #include "raft/replication/io.h"
 #include "raft/replication/proposer.h"
@@ -67,13 +67,12 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         lease_leader_received(n, h, note);
         break;
     case RPC_FETCH:
-        /* A question about a member's release travels as a fetch and its reply (net/messages.h). */
-        if (n->running && !features_probe_received(n, h, note)) {
+        if (n->running) {
             sender_received(n, h, note);
         }
         break;
     case RPC_FETCH_REPLY:
-        if (n->running && !features_probe_received(n, h, note)) {
+        if (n->running) {
             receiver_received(n, note);
         }
         break;
@@ -86,7 +85,6 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         bootstrap_reply_received(n, h, note);
         break;
     case RPC_JOIN_REPLY:
-        bootstrap_reply_received(n, h, note);
         join_reply_received(n, note);
         break;
     case RPC_CHANGE:
@@ -153,7 +151,6 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         break;
     }
     case RPC_RETIRE: /* it counts only from another cluster */
-    case RPC_VIEWS:
         break;
     case RPC_LOCATE:
         break; /* admit() has passed it on */
@@ -320,6 +317,10 @@ static bool admit(struct node *n, const struct wire_head *h, const struct wire_b
     }
     if (node_is_leader(n) && !node_knows(n, h->from)) {
         tell_removed(n, h, b);
+        return false;
+    }
+    if (!versions_admit(n, h)) {
+        n->messages_rejected++;
         return false;
     }
 

@@ -6,7 +6,6 @@
 #include "raft/core/jobs.h"
 #include "raft/core/state.h"
 #include "raft/lease/lock_renewal.h"
-#include "raft/membership/features.h"
 #include "raft/replication/named_locks.h"
 
 #define CALL_TIMEOUT_MS 1000u
@@ -29,13 +28,12 @@ static void describe(struct node *n, const struct lock_table *table, struct node
     }
 }
 
-/* Answers node_locks. arg[0]: the caller wants to change the table. */
+/* Answers node_locks. */
 static void locks_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
     const struct lock_table *table;
     struct node_locks *out;
-    char why[ERR_TEXT_MAX];
 
     if (call_refuse_if_offline(n, call)) {
         return;
@@ -45,14 +43,6 @@ static void locks_run(struct node *n, struct job *job)
         call_answer(call, DUST_AGAIN, "this member does not know the named locks until it has caught up", 0, NULL);
         return;
     }
-
-    /* The first lock brings a new format into the log, which every member has to support. */
-    if (call->arg[0] != 0 && !named_locks_in_use(n) && !features_all(n, FEATURE_NAMED_LOCKS)) {
-        features_explain(n, FEATURE_NAMED_LOCKS, "a named lock", why, sizeof why);
-        /* A member that is down has not said which version it runs, and may well have them. */
-        call_answer(call, features_known_to_lack(n, FEATURE_NAMED_LOCKS) ? DUST_VERSION : DUST_NOLEADER, why, 0, NULL);
-        return;
-    }
     out = calloc(1, sizeof *out);
     if (out != NULL) {
         describe(n, table, out);
@@ -60,10 +50,10 @@ static void locks_run(struct node *n, struct job *job)
     call_answer(call, out != NULL ? DUST_OK : DUST_NOMEM, NULL, 0, out);
 }
 
-int node_locks(struct node *n, bool to_change, struct node_locks **out, struct err *e)
+int node_locks(struct node *n, struct node_locks **out, struct err *e)
 {
     struct call_result r;
-    int rv = jobs_inspect(n, locks_run, to_change, &r, e);
+    int rv = jobs_inspect(n, locks_run, 0, &r, e);
 
     *out = rv == DUST_OK ? r.data : NULL;
     return rv;

@@ -17,9 +17,8 @@ struct node_locks {
     uint64_t confirmed_ms[LOCKS_MAX];            /* as lock_renewal_confirmed_ms */
 };
 
-/* *out is from malloc. DUST_AGAIN: the member is catching up. With `to_change`, DUST_VERSION: a member does not support
- * named locks, or has not said that it does. */
-int node_locks(struct node *n, bool to_change, struct node_locks **out, struct err *e);
+/* *out is from malloc. DUST_AGAIN: the member is catching up. */
+int node_locks(struct node *n, struct node_locks **out, struct err *e);
 
 /* Starts a round, and gives what earlier rounds have found: lock_renewal_silence_ms for a probe, and otherwise
  * lock_renewal_confirmed_ms. */

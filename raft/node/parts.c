@@ -38,11 +38,11 @@
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
-#include "raft/membership/features.h"
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/roles.h"
+#include "raft/membership/versions.h"
 #include "raft/node/loop.h"
 #include "raft/node/node_impl.h"
 #include "raft/node/restart.h"
@@ -127,7 +127,7 @@ static const struct node_events events = {
     X(bootstrap, bootstrap_new)                                                                                        \
     X(change, change_new)                                                                                              \
     X(divergence, divergence_new)                                                                                      \
-    X(features, features_new)                                                                                          \
+    X(versions, versions_new)                                                                                          \
     X(http_urls, http_urls_new)                                                                                        \
     X(join, join_new)                                                                                                  \
     X(move, move_new)                                                                                                  \

@@ -21,7 +21,7 @@ struct rename_request {
  * DUST_NOTFOUND   the cluster has no such database, and none below that name
  * DUST_EXISTS     a new name is taken
  * DUST_REFUSED    it is about the first database, or the lock is lost
- * DUST_VERSION    a member runs an older release
+ * DUST_VERSION    the leader runs 0.8.0, and knows of a member that is older
  * DUST_UNKNOWN    the cluster has not answered, and may still rename them
  * DUST_BUSY       also if they are renamed, and the files here have not followed */
 int node_rename_databases(struct node *n, const struct rename_request *request, unsigned *count, struct err *e);

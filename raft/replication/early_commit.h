@@ -26,7 +26,7 @@ struct early_commit *early_commit_new(void);
 void early_commit_round_trip(struct node *n, raft_id id, uint64_t took_ms);
 
 /* This member waits for a commit: tell it how much of the log is on the leader's disk, if that is news and lets it
- * commit. Call only while all members support FEATURE_EARLY_COMMIT. */
+ * commit. */
 void early_commit_offer(struct node *n, raft_id id);
 
 /* The same for the holder of a read lease, however near it is. Returns the index of its newest notice, or 0. */

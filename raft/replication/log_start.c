@@ -127,27 +127,22 @@ static bool is_rolled_back(struct replica *r, const struct vid *file, const stru
     return found != 0;
 }
 
-/* Restores the state of the commit times from the log. They go on from the newest one there, and are recorded if the
- * last transaction has one. */
+/* Has the commit times go on from the newest one in the log. */
 static void find_newest_time(struct replica *r, const struct raft_entry *entries, size_t n_entries)
 {
-    bool is_last = true;
     struct envelope v;
     struct entry entry;
 
     for (const struct raft_entry *e = entries + n_entries; e != entries;) {
         e--;
         if (e->type != RAFT_COMMAND || envelope_read(e->buf.base, e->buf.len, &v, NULL) != DUST_OK ||
-            v.kind != ENVELOPE_CHUNK || !entry_peek(v.body, v.len, &entry) || entry.part != 0 ||
-            (v.database != 0 && entry.time_us == 0)) { /* an import has no time */
+            v.kind != ENVELOPE_CHUNK || !entry_peek(v.body, v.len, &entry) || entry.part != 0) {
             continue;
         }
-        if (entry.time_us != 0) {
+        if (entry.time_us != 0) { /* an import has no time */
             commit_time_note(r->db->store, entry.time_us);
-            commit_time_enable(r->db->store, is_last);
             return;
         }
-        is_last = false;
     }
 }
 

@@ -12,8 +12,7 @@ struct named_locks {
     struct vid version; /* that it belongs to */
     raft_index index;   /* of the last entry that was looked at */
     bool is_in_use;
-    raft_index first_use; /* the entry with the first table, if no snapshot had one before; or 0 */
-    uint64_t changes;     /* counts the tables, for replica.locks_shown */
+    uint64_t changes; /* counts the tables, for replica.locks_shown */
 
     struct stream stream;
 
@@ -89,10 +88,6 @@ void named_locks_follow(struct node *n, raft_index index, const void *bytes, siz
     }
     l->index = index;
     if (chain_step(&l->version, &l->stream, &entry)) {
-        if (!l->is_in_use && entry.locks_len != 0) {
-            l->first_use = index;
-            raft_set_snapshot_threshold(&n->raft, 1); /* retention_adapt would do that only after this entry */
-        }
         take_table(l, entry.locks, entry.locks_len); /* only a transaction of one chunk has a table */
         named_locks_publish(n);
     }
@@ -122,28 +117,6 @@ enum token_state named_locks_judge(const struct node *n, uint64_t token)
     return lock_tokens_table_holds(&l->table, token) ? TOKEN_IN_DOUBT : TOKEN_LOST;
 }
 
-bool named_locks_in_use(const struct node *n)
-{
-    return n->named_locks->is_in_use;
-}
-
-bool named_locks_have_pause(const struct node *n)
-{
-    const struct lock_table *t = &n->named_locks->table;
-
-    for (unsigned i = 0; i < t->n; i++) {
-        if (t->rows[i].state == LOCK_PAUSED) {
-            return true;
-        }
-    }
-    return false;
-}
-
-bool named_locks_need_snapshot(const struct node *n)
-{
-    return inside_snapshot_index(&n->raft) < n->named_locks->first_use;
-}
-
 const struct lock_table *named_locks_current(struct node *n)
 {
     struct head_info head;
@@ -153,5 +126,5 @@ const struct lock_table *named_locks_current(struct node *n)
 
 size_t named_locks_encode(const struct node *n, uint8_t out[LOCK_TABLE_BYTES_MAX])
 {
-    return named_locks_in_use(n) ? lock_table_encode(&n->named_locks->table, out) : 0;
+    return n->named_locks->is_in_use ? lock_table_encode(&n->named_locks->table, out) : 0;
 }

@@ -42,15 +42,6 @@ enum token_state named_locks_judge(const struct node *n, uint64_t token);
 /* Publishes the table if it is current. For the tick, because a repair makes a version without an entry. */
 void named_locks_publish(struct node *n);
 
-/* Has the cluster ever had a named lock? Then every member supports them. */
-bool named_locks_in_use(const struct node *n);
-
-bool named_locks_have_pause(const struct node *n);
-
-/* Versions before 0.3.0 would skip the tables in the log, and run as if there were no locks. They refuse a snapshot that has
- * one, so the first lock calls for a snapshot. */
-bool named_locks_need_snapshot(const struct node *n);
-
 /* NULL while it is behind. */
 const struct lock_table *named_locks_current(struct node *n);
 

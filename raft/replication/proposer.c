@@ -399,19 +399,7 @@ bool proposer_offer_change(struct node *n, const struct envelope *v)
     if (!s->ready || s->batch_bytes > BATCH_BYTES || add_to_batch(n, v) != DUST_OK) {
         return false;
     }
-    s->has_proposed_create = true;
-    s->has_proposed_rename = s->has_proposed_rename || v->kind == ENVELOPE_RENAME;
     return true;
-}
-
-bool proposer_uses_catalog(const struct node *n)
-{
-    return catalog_in_use(n) || n->proposer->has_proposed_create;
-}
-
-bool proposer_uses_renames(const struct node *n)
-{
-    return renames_in_use(n) || n->proposer->has_proposed_rename;
 }
 
 static unsigned kind_bit(const struct raft_buffer *buf)

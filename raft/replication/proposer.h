@@ -49,12 +49,6 @@ struct log_position proposer_elected_after(const struct node *n);
 /* On a ready leader: takes an entry that creates or drops a database for the log. False: try again. */
 bool proposer_offer_change(struct node *n, const struct envelope *v);
 
-/* Might the log have an entry that only a release with FEATURE_DATABASES can read? */
-bool proposer_uses_catalog(const struct node *n);
-
-/* The same for FEATURE_RENAMES. */
-bool proposer_uses_renames(const struct node *n);
-
 /* On a ready leader: the kinds of the entries that it has taken and not applied yet, as bits 1 << kind. */
 unsigned proposer_pending_kinds(struct node *n);
 

@@ -26,8 +26,6 @@ struct sequence {
 
 struct proposer {
     struct sequence *sequences;
-    bool has_proposed_create;          /* in this process */
-    bool has_proposed_rename;          /* likewise */
     bool ready;                        /* every entry of earlier terms is applied */
     raft_term barrier_term;            /* the term in which the barrier was proposed; 0: none was */
     struct log_position elected_after; /* see proposer_elected_after */

@@ -241,21 +241,10 @@ static void send_round(struct node *n)
     }
 }
 
-/* Will the leader note its commit index as soon as this member asks? */
-static bool is_leader_prompt(struct node *n)
-{
-    return node_is_leader(n) || node_leader(n, NULL) == n->read_index->prompt_leader;
-}
-
-void read_index_note_leader(struct node *n, raft_id leader, bool overlaps)
-{
-    n->read_index->prompt_leader = overlaps ? leader : 0;
-}
-
 /* Does this reader get a round of its own, without waiting for the running one to end? */
 static bool is_urgent(struct node *n, const struct reader *reader)
 {
-    return reader->who.call != NULL ? reader->grant != 0 && is_leader_prompt(n) : reader->term != 0;
+    return reader->who.call != NULL ? reader->grant != 0 && node_leader(n, NULL) != 0 : reader->term != 0;
 }
 
 /* Decides whether to start a round: a reader is waiting, and it is urgent or no other reader's round is running. */
@@ -322,7 +311,7 @@ static void start_round(struct node *n, bool leads)
     }
 
     /* The leader notes the index before it sees any later transaction, so the next writer may begin. */
-    if (is_leader_prompt(n)) {
+    if (node_leader(n, NULL) != 0) {
         pass_write_locks(n);
     }
 }

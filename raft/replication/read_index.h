@@ -44,9 +44,6 @@ void read_index_confirm_lease(struct node *n, raft_id id, uint64_t request);
 /* RPC_READ_INDEX, RPC_READ_INDEX_REPLY, RPC_CONFIRM_LEADER or RPC_LEADER_CONFIRMED has arrived. */
 void read_index_received(struct node *n, const struct wire_head *from, const struct note *note);
 
-/* The leader's status heartbeat has arrived. `overlaps`: it has FEATURE_OVERLAPPING_READS. */
-void read_index_note_leader(struct node *n, raft_id leader, bool overlaps);
-
 /* Start a round if a reader waits for one. Call before the event loop sleeps. */
 void read_index_poll(struct node *n);
 

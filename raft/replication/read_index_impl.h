@@ -31,8 +31,7 @@ struct read_index {
         uint64_t round; /* the newest that it has confirmed */
     } confirmed[MAX_MEMBERS];
     unsigned n_confirmed;
-    raft_id prompt_leader; /* the last leader that was heard, if it has FEATURE_OVERLAPPING_READS; else 0 */
-    uint64_t sent_ms;      /* when the round's messages were last sent */
+    uint64_t sent_ms; /* when the round's messages were last sent */
 
     _Atomic bool is_compared; /* see read_index_compared. Any thread reads it */
 

@@ -171,8 +171,7 @@ void retention_adapt(struct node *n)
         raft_set_snapshot_trailing(&n->raft, 1);
         return;
     }
-    is_due = log_is_long(n, factor) || named_locks_need_snapshot(n) ||
-             (r->drop_until != 0 && n->raft.last_applied >= r->drop_until);
+    is_due = log_is_long(n, factor) || (r->drop_until != 0 && n->raft.last_applied >= r->drop_until);
     raft_set_snapshot_threshold(&n->raft, is_due ? 1 : count_factor * THRESHOLD_ENTRIES);
     if (throttle_keeps_snapshot(n)) {
         raft_set_snapshot_threshold(&n->raft, UINT_MAX);

@@ -14,7 +14,6 @@
  *   - No leader or no majority answers: the lock is passed on by the caller, and the transaction fails.
  *   - The question has to be repeated, after a lost message or to a new leader, and another member has written
  *     meanwhile: the transaction fails although it missed nothing. It can be retried.
- *   - The leader runs an older release, which may put the question off: the lock is held until the answer.
  *   - The snapshot is speculative, and aborts: the caller finds that out by waiting for it.
  *   - The history is not known that far, after a snapshot transfer: the transaction fails. */
 #include "raft/replication/unchanged.h"

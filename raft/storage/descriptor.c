@@ -11,7 +11,7 @@
  *    60      the table (vfs/format/lock_table.h), and zeros up to a multiple of 8
  * Format 3 is for a cluster that has had more than one database. The table may be empty there. After it come 4 bytes
  * with the length of the listings, the listings (listing.c), and the zeros.
- * Format 4 is the same, for a cluster that has renamed a database. It keeps out the releases that cannot. */
+ * Format 4 is the same, for a cluster that has renamed a database. */
 #include "raft/storage/descriptor.h"
 
 #include <string.h>

@@ -1,7 +1,7 @@
 /* A chunk of the first database has no envelope, so a cluster with one database has the log that it has always had.
  * Every other entry begins with 16 bytes, little-endian:
  *     0   3  magic "dle"
- *     3   1  format 3, which an older release refuses
+ *     3   1  format 3
  *     4   1  kind
  *     5   1  how many zeros follow the body, to make the entry a multiple of 8 bytes
  *     6   2  zeros
@@ -128,14 +128,4 @@ int envelope_read(const void *bytes, size_t len, struct envelope *out, struct er
 bool envelope_is_chunk_of(const void *bytes, size_t len, uint64_t database, struct envelope *out)
 {
     return envelope_read(bytes, len, out, NULL) == DUST_OK && out->kind == ENVELOPE_CHUNK && out->database == database;
-}
-
-bool envelope_gives_name_with_suffix(const struct envelope *v)
-{
-    struct renaming r;
-
-    if (v->kind == ENVELOPE_RENAME) {
-        return renaming_read(v, &r) && database_name_has_suffix(r.to, strlen(r.to));
-    }
-    return v->kind == ENVELOPE_CREATE && database_name_has_suffix((const char *)v->body, v->len);
 }

@@ -50,9 +50,6 @@ bool renaming_read(const struct envelope *v, struct renaming *out);
 /* The new name of a database, which may be the same buffer. False: it keeps its name, or the new one would be too long. */
 bool renaming_apply(const struct renaming *r, const char *name, char out[DATABASE_NAME_MAX + 1]);
 
-/* Is it a create or a rename whose new name is one of database_name_has_suffix? */
-bool envelope_gives_name_with_suffix(const struct envelope *v);
-
 /* The bytes that it takes in the log. */
 size_t envelope_size(const struct envelope *v);
 void envelope_write(const struct envelope *v, uint8_t *out);

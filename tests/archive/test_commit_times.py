@@ -3,8 +3,7 @@ import datetime
 
 import pytest
 
-import old_release
-from backups import Daemon, archive_once, clock, dust, history, insert, now, outgrow_log, refused, table_member, values
+from backups import clock, dust, insert, now, outgrow_log, table_member
 from cluster import wait_until
 
 
@@ -72,22 +71,3 @@ def test_a_wrong_clock_dates_only_its_own_transactions(box, offset):
         insert(a, 2)
         assert before[:19] <= times(a)[-1][:19] <= now()[:19]
     wait_until("a warning", lambda: "one clock is or was wrong" in str(a.status()) + str(wrong.status()))
-
-
-def test_an_archive_beside_an_old_member_has_approximate_times(box, url):
-    old = box.member("old", load=False, env={"LD_PRELOAD": ""})
-    old.call("load", lib=old_release.library(), conn="loader")
-    old.create().sql("CREATE TABLE t(x)")
-    assert "Upgrade and restart it" in refused("archive", old.path, "--to", url)
-    Daemon(box, "serve", old.path, "--archive", url).says("cannot archive yet").says("leader: member").stop(8)
-    new = box.member("new").join(old)
-    archive_once(new, url)
-    insert(old, 1)
-    box.settle(old, new)
-    archive_once(new, url)
-    between = now()
-    insert(new, 2)
-    archive_once(new, url)
-    assert times(new)[-2:] == [None, None] and [row["time_is_exact"] for row in history(url)] == [False, False]
-    assert "Z~" in dust("history", url)
-    assert values(box, url) == [1, 2] and values(box, url, "--at", between) == [1]

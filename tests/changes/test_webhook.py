@@ -8,12 +8,11 @@ import time
 
 import pytest
 
-import old_release
 import tool
 from archived import Daemon
 from cluster import PYTHON, Process, address, wait_until
 from feeds import Node, changes
-from receiver import LOCK, Receiver, holder_of, insert, lines, member_id
+from receiver import LOCK, Receiver, insert, lines, member_id
 
 TABLE = "CREATE TABLE t(id INTEGER PRIMARY KEY, v)"
 
@@ -255,22 +254,3 @@ db.execute("INSERT INTO t VALUES(2, 1)")"""
     # The member may have stopped before it sent the last row.
     Daemon(box, "serve", box.path("app.db"), "--webhook", receiver.url)
     assert receiver.await_id(2) == [1, 2]
-
-
-def test_it_waits_until_all_members_are_upgraded(box, receiver):
-    node = Node(box, "a")
-    node.script(TABLE)
-    old = box.member("old", load=False)
-    old.call("load", lib=old_release.built("0.2.0", "libdust.so"), conn="loader")
-    old.join(node)
-    node.stop()
-    node.flags += ["--webhook", receiver.url]
-    node.start()
-    insert(node, 1)
-    node.serve.says("cannot start yet: a named lock needs every member to be upgraded, "
-                    f"but member {old.id()} runs 0.2.0")
-    assert not receiver.requests
-    old.end()
-    old.restart()
-    receiver.await_id(1)
-    assert holder_of([node]) is node and len(lines(node, "cannot start yet")) == 1

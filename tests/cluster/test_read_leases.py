@@ -5,7 +5,6 @@ import urllib.request
 
 import pytest
 
-import old_release
 import tool
 from cluster import address, scaled, wait_until
 
@@ -127,7 +126,6 @@ def test_a_throttled_holder_loses_its_lease_and_the_doctor_names_it(box):
 
 
 def restart_without(absent, *members):
-    """The members forget which release the absent one runs."""
     for m in absent, *members:
         m.kill9()
     for m in members:
@@ -146,22 +144,6 @@ def test_two_members_have_leases_after_a_restart_without_the_third(box):
     for n, (writer, reader) in enumerate([(a, b), (b, a)] * scaled(40), 1):
         writer.sql(INSERT)
         assert reader.one(COUNT) == n
-
-
-@pytest.mark.quiet
-def test_an_older_member_that_returns_writes_only_after_the_leases_have_ended(box):
-    a, b = cluster(box, 2)
-    library = old_release.built("0.4.0", "libdust.so")
-    old = box.member("old", load=False)
-    old.call("load", lib=library, conn="loader")
-    old.join(a)
-    wait_until("it votes", lambda: a.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
-    restart_without(old, a, b)
-    hold(a, b)
-    old = box.member("old again", path=old.path, load=False)
-    old.call("load", lib=library, conn="loader")
-    old.again().sql(INSERT)
-    assert "held" not in (lease(a), lease(b))
 
 
 @pytest.mark.quiet

@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-import old_release
 from cluster import address, wait_until
 from machines import Machine
 from services import Service
@@ -225,23 +224,3 @@ def test_only_voters_form_a_cluster_and_the_others_say_so(box):
     flags = ["--bootstrap-expect", "1", "--role", "spare"]
     assert "only a voter begins" in run("serve", box.path("a.db"), "--bind", own, "--join", own, *flags, code=1)
     RoleMachine(box, "b", own, "--join", address(), *flags).start().service.says("start this member without `role`")
-
-
-def test_members_of_0_3_0_take_part(box):
-    old = old_release.built("0.3.0", "dust")
-    a = RoleMachine(box, "a", address(), "--replace-after", "2s").up()
-    b = RoleMachine(box, "b", address(), "--join", a.address, "--replace-after", "2s", program=old).up()
-    c = RoleMachine(box, "c", address(), "--join", a.address, program=old).up()
-    spare = RoleMachine(box, "s", address(), "--join", a.address, "--role", "spare").up()
-    has_roles(voter=[a, b, c], spare=[spare])
-    assert "needs every member to be upgraded" in run("demote", "2", "--role", "spare", a.path, code=1)
-    c.lose_disk()
-    has_roles(voter=[a, b, spare], spare=[c])
-    c.up()
-    has_shape(a, 3, 1)
-
-    run("transfer", next(str(m["id"]) for m in a.members() if m["address"] == b.address), a.path)
-    run("demote", spare.id(), a.path)
-    has_roles(voter=[a, b], standby=[spare, c])  # only the shape said that c is a spare, and this leader has none
-    run("transfer", a.id(), a.path)
-    has_roles(voter=[a, b], standby=[spare, c])

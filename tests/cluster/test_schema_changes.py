@@ -3,7 +3,6 @@ import signal
 
 import pytest
 
-import old_release
 from cluster import Worker, scaled, wait_until
 from directories import directories
 from tool import DUST
@@ -110,22 +109,3 @@ def test_the_leader_is_lost_during_a_migration(box):
     a.kill9()
     b.get(work)
     assert c.one("SELECT count(*) FROM sqlite_schema") == 300
-
-
-@pytest.mark.parametrize("leader", ["old", "new"])
-def test_beside_version_0_3_0(box, leader):
-    def old(name, **args):
-        member = box.member(name, load=False, **args)
-        member.call("load", lib=old_release.built("0.3.0", "libdust.so"), conn="loader")
-        return member
-
-    a = old("a").create()
-    b, c = box.member("b").join(a), box.member("c").join(a)
-    box.led_by(*([a, b, c] if leader == "old" else [b, a, c]))
-    processes = [a, b, c, box.member("new client", path=a.path).again(), old("old client", path=b.path).again()]
-    for n, process in enumerate(processes):
-        process.script("BEGIN IMMEDIATE; CREATE TABLE t%d(x); COMMIT" % n)
-    box.same_files(a, b, c)
-    assert not [text for member in (a, b, c) for text in member.status().values() if "unknown kind" in str(text)]
-    if leader == "new":
-        migrate(b, [c], "u")

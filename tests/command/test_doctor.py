@@ -8,7 +8,6 @@ import urllib.request
 
 import pytest
 
-import old_release
 from cluster import SLOW, address, child_env, wait_until
 from services import Served, Service, voters
 from tool import DUST, run, sql
@@ -160,26 +159,6 @@ def test_an_interrupted_job_is_only_advice_but_a_stopped_server_is_critical(box,
     job.p.terminate()
     finds(a.path, "program_stopped")
     assert doctor(a.path)[0] == code
-
-
-def test_beside_a_member_of_version_0_4_0(box):
-    a = Served(box, "a")
-    old = box.member("old", load=False)
-    old.call("load", lib=old_release.built("0.4.0", "libdust.so"), conn="loader", timeout=60)
-    old.join(a)
-    b = Served(box, "b", "--join", a.address)
-    for member in a, b:
-        Service(box, "run", "--db", member.path, "--lock", "app", "--", "cat")
-    wait_until("all vote", lambda: old.one("SELECT count(*) FROM dust_members WHERE role = 'voter'") == 3)
-    for leader, current in (1, 2), (old.id(), 1):
-        def is_as_expected(leader=leader, current=current):
-            run("transfer", str(leader), a.path, code=None)
-            warnings = {check for check, f in doctor(b.path)[1].items() if f["level"] != "advice"}
-            query = "SELECT sum(is_current), (SELECT count(*) FROM dust_programs) FROM dust_reports"
-            return sql(b.path, query) == [[current, 2]] and warnings - {"disk"} == {"versions"}
-        wait_until("only the versions differ", is_as_expected, 60, 0.5)
-        wait_until("it has all reports", lambda: old.one("SELECT count(*) FROM dust_health") == 3)
-    assert old.sql("SELECT value FROM dust_status WHERE value LIKE '%unknown kind%'") == []
 
 
 def test_http_shows_the_directory_and_the_free_space_but_no_arguments(box, small_disk):

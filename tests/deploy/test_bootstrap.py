@@ -7,7 +7,6 @@ import time
 
 import pytest
 
-import old_release
 from cluster import LIB, SLOW, address, wait_until
 from test_host_names import site  # noqa: F401 (a fixture)
 from tool import Serve, as_json, run, sql
@@ -162,17 +161,6 @@ def test_a_database_does_not_join_an_existing_cluster(fleet):
     fleet.start(1)
     assert "already has a cluster" in fleet.fails(1)
     assert fleet.is_untouched(1, 5) and len(as_json("members", fleet.path(0))) == 1
-
-
-def test_a_cluster_of_the_last_release_is_found(fleet, box):
-    old = box.member("old", addr=fleet.addresses[0], load=False)
-    old.call("load", lib=old_release.library(), conn="loader", timeout=60)
-    old.create()
-    fleet.fill(2, 5)
-    fleet.start(2, expect=2)
-    assert "already has a cluster" in fleet.fails(2) and fleet.is_untouched(2, 5)
-    fleet.start(1, expect=2).ready()
-    assert sorted(row[0] for row in old.sql("SELECT address FROM dust_members")) == sorted(fleet.addresses[:2])
 
 
 def test_a_name_whose_addresses_appear_one_by_one(site, box):  # noqa: F811

@@ -164,6 +164,12 @@ def test_a_corrupt_file_of_options_is_refused(path, text):
     assert kept(path)["statements"] == "off"
 
 
+def test_an_option_with_the_prefix_of_earlier_releases_is_read(path):
+    with open(path + "-dust/options", "w") as f:
+        f.write("0.3:transactions=auto\n")
+    assert shell(".open " + path, "PRAGMA dust_transactions;").startswith("auto\n")
+
+
 def test_the_successor_of_a_deleted_database_keeps_the_options(box):
     path = box.path("app.db")
     run("start", path, "--bind", address(), *flags(KEPT))

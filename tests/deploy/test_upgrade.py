@@ -1,38 +1,27 @@
-"""Members of earlier versions are upgraded one by one, and work beside those of this version."""
-import contextlib
+"""A cluster of the previous release is upgraded one member at a time. An older member is refused."""
 import os
-import sqlite3
+import re
 
 import pytest
 
 import old_release
-from cluster import ROOT, address, plain, wait_until
+import tool
+from cluster import ROOT, wait_until
 
-OLD = old_release.VERSION
+PREVIOUS, TOO_OLD = "0.8.0", "0.7.0"
+ADVICE = "Upgrade through 0.8.0, one member at a time, or stop all members and upgrade them together"
 with open(os.path.join(ROOT, "VERSION")) as version_file:
     NEW = version_file.read().strip()
 
 
-@pytest.fixture(scope="module")
-def old_library():
-    return old_release.library()
-
-
-@pytest.fixture(scope="module", params=[OLD, "0.4.0"])
-def release(request):
-    """The version and the library of the first release, and of the last."""
-    version = request.param
-    return version, old_release.library() if version == OLD else old_release.built(version, "libdust.so")
-
-
-def old_member(box, name, library, **args):
+def old_member(box, name, version, **args):
     m = box.member(name, load=False, **args)
-    m.call("load", lib=library, conn="loader")
+    m.call("load", lib=old_release.built(version, "libdust.so"), conn="loader")
     return m
 
 
-def old_cluster(box, library):
-    members = [old_member(box, name, library) for name in "abc"]
+def old_cluster(box, version):
+    members = [old_member(box, name, version) for name in "abc"]
     members[0].create()
     for m in members[1:]:
         m.join(members[0])
@@ -47,6 +36,14 @@ def logged(m):
     return [value for name, value in m.status().items() if value and name.startswith(("last_error", "error_"))]
 
 
+def restart_together(box, *members):
+    for m in members:
+        m.restart(open_=False)
+    for m, opening in [(m, m.start("open", conn="main", path=m.path, busy=30)) for m in members]:
+        m.get(opening)
+    box.leader(*members)
+
+
 def wait_for_commits(writers):
     """Until each writer has had more transactions acknowledged."""
     for m, who in writers.items():
@@ -54,15 +51,14 @@ def wait_for_commits(writers):
         wait_until(who + " writes", lambda: m.writer_state(who)["n"] >= goal)
 
 
-@pytest.mark.parametrize("version, order", [(OLD, "bca"), (OLD, "abc"), ("0.4.0", "bca"), ("0.8.0", "abc")])
-def test_a_cluster_is_upgraded_under_writes(box, version, order):
-    old_library = old_release.library() if version == OLD else old_release.built(version, "libdust.so")
+@pytest.mark.parametrize("order", ["abc", "bca"])
+def test_a_cluster_is_upgraded_under_writes(box, order):
     box.make_key()
-    members = old_cluster(box, old_library)
+    members = old_cluster(box, PREVIOUS)
     members[0].sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who, seq)")
     box.settle(*members)
     writers = {m: m.writer("old-" + m.name) for m in members}
-    expected, upgraded = {m.address: version for m in members}, []
+    expected, upgraded = {m.address: PREVIOUS for m in members}, []
     for m in sorted(members, key=lambda m: order.index(m.name)):
         wait_for_commits(writers)
         assert m.writer_stop(writers.pop(m))["errors"] == []
@@ -97,9 +93,8 @@ def without_key(member, *seeds):
 
 
 def test_a_cluster_without_a_key_is_upgraded_together(box):
-    library = old_release.built("0.8.0", "libdust.so")
-    a = without_key(old_member(box, "a", library))
-    members = [a, *(without_key(old_member(box, name, library), a) for name in "bc")]
+    a = without_key(old_member(box, "a", PREVIOUS))
+    members = [a, *(without_key(old_member(box, name, PREVIOUS), a) for name in "bc")]
     a.sql("CREATE TABLE t(x)")
     for m in members:
         m.sql("INSERT INTO t VALUES(?)", m.name)
@@ -122,82 +117,6 @@ def test_a_cluster_without_a_key_is_upgraded_together(box):
     assert first.one("SELECT group_concat(x) FROM t") == "a,b,c,late,A,B,C"
 
 
-@pytest.mark.parametrize("how", ["end", "kill9"])
-def test_an_old_single_member_is_opened(box, release, how):
-    _, old_library = release
-    a = without_key(old_member(box, "a", old_library))
-    a.sql("CREATE TABLE t(x)")
-    a.many("INSERT INTO t VALUES(?)", [(i,) for i in range(100)])
-    getattr(a, how)()
-    a.restart()
-    a.sql("INSERT INTO t VALUES(100)")
-    assert a.sql("SELECT x FROM t ORDER BY x") == [(i,) for i in range(101)]
-    assert versions(a) == {a.address: NEW}
-
-
-def test_an_old_member_joins_a_new_one(box, release):
-    version, old_library = release
-    a = box.member("a").create()
-    a.sql("CREATE TABLE t AS SELECT randomblob(1000000) AS x")
-    b = old_member(box, "b", old_library).join(a)
-    box.same_files(a, b)
-    assert versions(a) == {a.address: NEW, b.address: version}
-    assert logged(a) == logged(b) == []
-
-
-def last_time(m):
-    m.sql("INSERT INTO t VALUES(1)")
-    return m.one("SELECT time FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1")
-
-
-def test_commit_times_are_recorded_only_while_all_members_support_them(box, old_library):
-    a = box.member("a").create()
-    a.sql("CREATE TABLE t(x)")
-    assert last_time(a) is not None
-    b = old_member(box, "b", old_library).join(a)
-    wait_until("the times stop", lambda: last_time(a) is None)
-    b.sql("INSERT INTO t VALUES(2)")
-    box.same_files(a, b)
-    assert {"INSERT INTO t VALUES(1)", "INSERT INTO t VALUES(2)"} <= {
-        sql for sql, in b.sql("SELECT statements FROM dust_log")}
-    assert logged(a) == logged(b) == []
-    assert b.end() == 0
-    b.restart()
-    wait_until("the times begin", lambda: last_time(a) is not None and last_time(b) is not None)
-
-
-def test_client_processes_of_either_version_read_the_log(box, old_library):
-    old_host = old_member(box, "a", old_library).create()
-    new_client = box.member("client", path=old_host.path).again()
-    new_client.sql("CREATE TABLE t(x)")
-    assert last_time(new_client) is None
-    new_host = old_member(box, "b", old_library).create()
-    new_host.end()
-    new_host.restart()
-    old_client = old_member(box, "old client", old_library, path=new_host.path).again()
-    new_host.sql("CREATE TABLE t(x)")
-    old_client.sql("INSERT INTO t VALUES(2)")
-    assert last_time(new_host) is not None
-    assert [row[8:] for row in old_client.sql("SELECT * FROM dust_log")][-2:] == [
-        ("INSERT INTO t VALUES(2)",), ("INSERT INTO t VALUES(1)",)]
-
-
-def test_an_old_client_process_reads_the_members(box, old_library):
-    host = old_member(box, "a", old_library).create()
-    host.end()
-    host.restart()
-    client = old_member(box, "client", old_library, path=host.path).again()
-    assert [row[:6] + (len(row),) for row in client.sql("SELECT * FROM dust_members")] == [
-        (host.id(), host.address, "voter", "up", 1, 1, 9)]
-
-
-def test_a_new_client_process_reads_the_members(box, old_library):
-    host = old_member(box, "a", old_library).create()
-    other = old_member(box, "b", old_library).join(host)
-    client = box.member("client", path=host.path).again()
-    assert versions(client) == {host.address: OLD, other.address: None}
-
-
 def test_the_version_of_a_dead_member_is_remembered(box):
     """Also by members that were restarted since, whichever of them leads."""
     a, b, c = members = box.cluster(3)
@@ -213,48 +132,108 @@ def test_the_version_of_a_dead_member_is_remembered(box):
         assert versions(restarted) == versions(other) == expected
 
 
-def test_an_unknown_version_is_null(box):
+def test_a_version_survives_a_restart_of_all_members(box):
     a, b, c = members = box.cluster(3)
+    expected = {m.address: NEW for m in members}
+    for m in members:
+        wait_until(m.name + " shows the versions", lambda: versions(m) == expected)
+    for m in members:
+        assert m.end() == 0
+    restart_together(box, a, b)
+    wait_until("both know again", lambda: versions(a) == versions(b) == expected)
+
+
+def test_a_member_of_the_previous_release_uses_its_features_under_a_new_leader(box):
+    """It waits for the leader's flags, and for every member's feature bits."""
+    a = box.member("a").create()
+    os.mkdir(box.path("b"))
+    b = old_member(box, "b", PREVIOUS, path=box.path("b/a.db")).join(a)
+    b.sql("PRAGMA page_size = 8192")
+    b.sql("CREATE TABLE t(x)")
+    assert b.one("PRAGMA page_size") == 8192
+    assert b.one("SELECT time FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1") is not None
+    box.led_by(b, a)
+    a.open("file:%s?member=%s" % (box.path("second.db"), a.path), conn="second", uri=True)
+    a.sql("CREATE TABLE t(x)", conn="second")
+    assert logged(a) == logged(b) == []
+
+
+@pytest.mark.parametrize("host_is_old", [True, False])
+def test_processes_of_both_releases_share_a_member(box, host_is_old):
+    host = (old_member(box, "host", PREVIOUS) if host_is_old else box.member("host")).create()
+    client = (box.member("client", path=host.path) if host_is_old else
+              old_member(box, "client", PREVIOUS, path=host.path)).again()
+    client.sql("PRAGMA page_size = 8192")
+    client.sql("CREATE TABLE t(x)")
+    assert client.one("PRAGMA page_size") == 8192
+    assert client.one("SELECT time FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1") is not None
+    assert versions(client) == {host.address: PREVIOUS if host_is_old else NEW}
+    for table in "dust_log", "dust_archives", "dust_starts":
+        assert client.sql("SELECT * FROM " + table) == host.sql("SELECT * FROM " + table)
+    assert client.sql("SELECT id FROM dust_reports") == [(host.id(),)]
+
+
+def test_an_older_member_and_joiner_are_refused_and_the_cluster_goes_on(box):
+    box.make_key()
+    a, b, c = members = old_cluster(box, TOO_OLD)
+    a.sql("CREATE TABLE t(x)")
+    box.settle(*members)
+    old_id = c.id()
     for m in members:
         m.kill9()
-    a.restart(open_=False)
-    b.restart(open_=False)
-    opening = a.start("open", conn="main", path=a.path, busy=30)
-    b.again()
-    a.get(opening)
-    box.leader(a, b)
-    wait_until("a shows the versions", lambda: versions(a) == {a.address: NEW, b.address: NEW, c.address: None})
+    restart_together(box, a, b)
+    old = old_member(box, "old", TOO_OLD, path=c.path).again()
+
+    refusal = f"member {old_id} is refused: it runs dust 0.7.0, but {NEW} works only beside 0.8.0 or later. {ADVICE}"
+    wait_until("the leader logs the refusal", lambda: refusal in str(logged(a) + logged(b)))
+    old.sql("PRAGMA busy_timeout = 300")
+    assert old.error("INSERT INTO t VALUES('old')").name.startswith("SQLITE_BUSY")
+    for m in a, b:
+        m.sql("INSERT INTO t VALUES(?)", m.name)
+        wait_until(m.name + " knows the version", lambda: versions(m)[c.address] == TOO_OLD)
+    findings = tool.run("doctor", a.path, code=1)
+    assert "runs dust 0.7.0, so the members of %s refuse it" % NEW in " ".join(findings.split())
+    assert ADVICE in " ".join(findings.split())
+
+    joiner = old_member(box, "joiner", TOO_OLD)
+    joiner.open(joiner.path)
+    error = str(joiner.error("SELECT dust_join(?, ?, ?)", joiner.address, a.address, joiner.keyfile()))
+    assert "may not join: it runs dust 0.7.0" in error and ADVICE in error
+    assert len(versions(a)) == 3
+
+    # The others remember its old version, and hear it all the same when it comes back upgraded.
+    old.kill9()
+    for m in a, b:
+        assert m.end() == 0
+    restart_together(box, a, b)
+    wait_until("they remember", lambda: versions(a)[c.address] == versions(b)[c.address] == TOO_OLD)
+    c.restart()
+    c.sql("INSERT INTO t VALUES('c')")
+    box.same_files(*members)
+    assert a.sql("SELECT x FROM t") == [("a",), ("b",), ("c",)]
 
 
-@pytest.mark.parametrize("old", ["leader", "follower"])
-def test_http_addresses_beside_an_old_member(box, old_library, old):
-    """The new members learn each other's, and the old one is sent nothing that it would complain about."""
-    a = (old_member(box, "a", old_library) if old == "leader" else box.member("a")).create()
-    b = box.member("b").join(a)
-    c = (box.member("c") if old == "leader" else old_member(box, "c", old_library)).join(a)
-    new = [b, c] if old == "leader" else [a, b]
-    expected = {m.address: "http://%s:80" % m.name if m in new else None for m in (a, b, c)}
+def test_an_older_cluster_goes_on_without_a_member_that_has_skipped_a_release(box):
+    box.make_key()
+    a, b, c = members = old_cluster(box, TOO_OLD)
+    a.sql("CREATE TABLE t(x)")
+    box.settle(*members)
+    box.led_by(*members)
+    assert c.end() == 0
+    c.restart()
+    c.sql("PRAGMA dust_consistency = stale")
+    wait_until("it names the way", lambda: ADVICE in str(logged(c)))
+    a.sql("INSERT INTO t VALUES('a')")
 
-    def known():
-        for m in new:
-            m.one("SELECT dust_advertise_http(?)", expected[m.address])
-        return all(dict(m.sql("SELECT address, http FROM dust_members")) == expected for m in new)
+    joiner = box.member("joiner")
+    joiner.open(joiner.path)
+    error = str(joiner.error("SELECT dust_join(?, ?, ?)", joiner.address, a.address, joiner.keyfile()))
+    assert ADVICE in error
+    a.sql("SELECT " + re.search(r"dust_remove\(\d+\)", error)[0])
 
-    wait_until("the new members know the addresses", known)
-    b.sql("CREATE TABLE t(x)")
-    box.settle(a, b, c)
-    assert logged(a) == logged(b) == logged(c) == []
-
-
-def test_a_file_with_content_is_refused_when_the_leader_names_no_first_database(box):
-    """A leader of version 0.2.0 refuses the name with which the joiner asks. The error is about the user's file."""
-    leader = old_member(box, "a", old_release.built("0.2.0", "libdust.so")).create()
-    os.mkdir(box.path("b"))
-    path = box.path("b/app.db")
-    with contextlib.closing(sqlite3.connect(path)) as db:
-        db.executescript("CREATE TABLE t(x); INSERT INTO t VALUES (1)")
-    env = {"DUST_DB": box.path("b/*.db"), "DUST_BIND": address(), "DUST_JOIN": leader.address}
-    joiner = box.member("b", path=path, env=env)
-    error = str(joiner.open_error(path))
-    assert path + " is not empty" in error and ".member" not in error
-    assert os.listdir(box.path("b")) == ["app.db"] and plain(path, "SELECT x FROM t") == [(1,)]
+    for m in a, b:
+        m.kill9()
+    restart_together(box, a, b)
+    c.sql("INSERT INTO t VALUES('c')")
+    box.same_files(*members)
+    assert b.sql("SELECT x FROM t") == [("a",), ("c",)]

@@ -318,7 +318,7 @@ class Run:
         self.errors = error_lines.ErrorLines(self)
         self.databases = databases.Databases(self, args.databases)
         self.supervises, self.replaced = args.supervise, {}
-        self.has_older_flags = self.seed % 5 == 0 or LIBS[0] != LIBS[1]  # an earlier release may lack --data
+        self.has_older_flags = self.seed % 5 == 0
         self.survival = {survival.SURVIVED: 0, survival.WARNED: 0}
         self.members = [Member(self, "abcde"[i]) for i in range(args.members)]
         self.answers = answers.Answers()
@@ -896,8 +896,6 @@ def with_flushes(run, ms):
     m = run.pick()
     if m is None:
         return
-    if m.library() != cluster.LIB:  # 0.2.0 keeps the leadership on a slow disk
-        run.waiting.leave_unmeasured()
     m.flush(ms)
     yield "%s, %d ms" % (m.name, ms)
     m.flush(0)

@@ -2,8 +2,6 @@
 #include "raft/net/health_line.h"
 #include "tests/fuzz/fuzz.h"
 
-#define FIRST_LINE_SIZE 56 /* of version 0.3.0 */
-
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t *copy = exact_copy(data, size), again[HEALTH_LINE_SIZE];
@@ -14,10 +12,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     note.data_len = (uint32_t)(size - (size != 0));
     for (; health_decode(&note, count, &line); count++) {
         check(health_encode(&line, 1, again).data_len == sizeof again);
-        check(memcmp(again, note.data + count * note.num[0], note.num[0] < sizeof again ? note.num[0] : sizeof again) ==
-              0);
+        check(memcmp(again, note.data + count * note.num[0], sizeof again) == 0);
     }
-    check(count == (note.num[0] >= FIRST_LINE_SIZE ? note.data_len / note.num[0] : 0));
+    check(count == (note.num[0] >= HEALTH_LINE_SIZE ? note.data_len / note.num[0] : 0));
     free(copy);
     return 0;
 }

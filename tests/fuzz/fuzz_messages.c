@@ -7,6 +7,7 @@
 #include "tests/fuzz/fuzz.h"
 
 #define LEASE_FLAGS 0x7fU
+#define CONSTANT_LEASE_FLAGS 0x28U
 #define ROUND_TRIP(type, note) type##_encode((struct type[]){type##_decode(note)})
 
 /* The slots besides the numbers. IDS are the first two, and TIME is the first half of the third. */
@@ -20,7 +21,7 @@ static uint64_t expected_number(char form, uint64_t received)
     case 'b':
         return received != 0;
     case 'f':
-        return received & LEASE_FLAGS;
+        return (received & LEASE_FLAGS) | CONSTANT_LEASE_FLAGS;
     default:
         return 0;
     }
@@ -78,19 +79,16 @@ static void check_messages(const struct note *n)
 static void check_probes(const struct note *n)
 {
     struct join_request join = join_request_decode(n);
-    struct release release;
 
     check_note(n, probe_encode(&join, probe_tag(n)), RPC_JOIN, "nbnb---n", TERM | REQUEST | TEXT | DATA);
     check_note(n, ROUND_TRIP(probe_reply, n), RPC_PROBE_REPLY, "nnnbbnnb", TERM | REQUEST);
-    check(release_probe_decode(n, &release) == (n->req == 0 && n->num[0] == 0));
-    check_note(n, release_probe_encode(RPC_FETCH, release), RPC_FETCH, "-------n", 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     struct input in = {data, size};
     char text[UINT8_MAX];
-    struct note note = {.kind = RPC_FETCH, .text = text}; /* only release_probe_decode() reads the kind */
+    struct note note = {.text = text};
 
     note.code = (int32_t)input_number(&in, 4);
     note.term = input_number(&in, 8);

@@ -1191,7 +1191,6 @@ static void messages_seeds(void)
     const struct join_request join = {.request = 3, .incarnation = 4, .address = "127.0.0.1:4001", .address_len = 14};
 
     save_slots(probe_encode(&join, 5));
-    save_slots(release_probe_encode(RPC_FETCH, (struct release){.features = 7, .version = 4096}));
     for (len = 0; len < 300; len++) { /* every slot has a value of its own */
         buf[len] = (uint8_t)(len + 1);
     }

@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from cluster import LIB, SLOW, SqlError, child_env, plain
+from cluster import LIB, SLOW, child_env, plain
 
 FILL = ("CREATE TABLE IF NOT EXISTS t(id INTEGER PRIMARY KEY, x UNIQUE); WITH r(i) AS (SELECT 1 UNION ALL SELECT i + 1 "
         "FROM r WHERE i < 200) INSERT INTO t(x) SELECT randomblob(20 + i * 9) FROM r")
@@ -135,8 +135,7 @@ def test_restore_over_tables_while_another_connection_reads(box):
         check_plain(m.path, *old)
 
 
-def test_it_needs_news_of_every_member(box):
-    """A member that the leader has never heard from could be of an older release."""
+def test_it_changes_while_a_member_is_down(box):
     a, b, c = box.cluster(3)
     for m in (a, b, c):
         m.kill9()
@@ -144,16 +143,8 @@ def test_it_needs_news_of_every_member(box):
     a.again()
     b.restart()
     box.leader(a, b)
-    a.sql("PRAGMA page_size=8192")
-    assert "was ignored" in a.one("SELECT dust_status('connection_error')")
-    assert a.one("PRAGMA page_size") == 4096
-    path = source(box, 1024)
-    with pytest.raises(SqlError, match="SQLITE_READONLY"):
-        a.py(RESTORE, arg=path)
-    assert "every member" in a.one("SELECT dust_status('connection_error')")
-    assert a.sql("SELECT * FROM sqlite_master") == []
+    a.py(RESTORE, arg=source(box, 1024))
     c.restart()
-    a.py(RESTORE, arg=path)
     box.settle(a, b, c)
     check(c, 1024, 200)
 

@@ -12,7 +12,6 @@ from pathlib import Path
 
 import pytest
 
-import old_release
 import tool
 from cluster import SCALE, Dead, SqlError, wait_until
 from data_machines import DataSite, make_database
@@ -153,9 +152,6 @@ def restart_in_turn(site, holder, *flags):
 ], ids=["from-files", "from-one-database", "wider-pattern"])
 def test_a_rolling_restart_keeps_a_database_that_the_flags_had_missed(box, before, after):
     with DataSite(box) as site:
-        if after == [] and "--files" in before and not is_static():
-            for machine in site:
-                machine.dust = old_release.built("0.5.0", "dust")
         holder = site.start(*before)
         holder.query("missed", "CREATE TABLE t(x)")
         holder.commit()

@@ -11,9 +11,8 @@ from contextlib import closing
 
 import pytest
 
-import old_release
 import tool
-from cluster import PYTHON, SqlError, address, plain, wait_until
+from cluster import SqlError, address, plain, wait_until
 from data_machines import DataSite, make_database
 from machines import share_programs
 from sync_machines import WAYS
@@ -60,33 +59,6 @@ def test_names_like_dusts_are_the_programs(box, way):
         tool.run("resume", str(m.data))
         m = site.next_holder()
         assert [m.query(name, "SELECT x FROM t") for name in NAMES] == [[8]] * len(NAMES)
-
-
-def test_names_in_a_cluster_that_is_being_upgraded(box):
-    with DataSite(box, 2) as site:
-        for each in site:
-            each.dust = old_release.built("0.6.0", "dust")
-        m = site.start()
-        m.query("gone.db", "CREATE TABLE t(x)")
-        m.shell("rm gone.db; mkdir travel-journal")
-        m.commit()
-        other, = site.besides(m)
-        for each in other, m:
-            each.kill()
-        other.spawn(other.dust, "serve", "data")
-        m.dust = tool.DUST
-        m.start()
-        m.says("replicating ")
-        with pytest.raises(SqlError, match="every member to be upgraded"):
-            m.query(NAMES[0], "CREATE TABLE t(x)")
-        assert list(m.data.glob("gone.db-dropped-*")) and listing(m) == ["app.db", "travel-journal"]
-
-        other.stop()
-        other.dust = tool.DUST
-        other.start()
-        create = f"import sqlite3; sqlite3.connect('data/{NAMES[0]}').execute('CREATE TABLE t(x)')"
-        wait_until("the name is allowed", lambda: any(each.exec(PYTHON, "-c", create).returncode == 0 for each in site))
-        assert m.stored() == {}
 
 
 # ---- modes and bytes ----

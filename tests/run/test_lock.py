@@ -6,7 +6,6 @@ import sys
 
 import pytest
 
-import old_release
 import tool
 from cluster import PYTHON, ROOT, address, wait_until
 from machines import Site
@@ -89,6 +88,17 @@ def single(box):
     member = box.member("m").create()
     return lambda command, *flags, lock="job": dust_run(
         box, "--db", member.path, "--lock", lock, *flags, "--", "sh", "-c", command)
+
+
+def test_a_majority_takes_the_first_lock_after_a_restart(box):
+    a, b, c = members = box.cluster(3)
+    for m in members:
+        m.kill9()
+    opening = a.restart(open_=False).start("open", conn="main", path=a.path, busy=30)
+    b.restart()
+    a.get(opening)
+    a.sql("CREATE TABLE t(x)")
+    tool.run("run", "--db", a.path, "--lock", "nightly", "--no-wait", "--", "true")
 
 
 def test_a_killed_machine_is_replaced(site):
@@ -256,21 +266,3 @@ def test_a_lock_does_not_fill_a_new_database(box):
 def test_bad_arguments(box, arguments, code, text):
     assert text in tool.run("run", *arguments, "--", "true", code=code, cwd=box.dir)
     assert os.listdir(box.dir) == []
-
-
-def test_it_is_refused_until_all_members_are_upgraded(box):
-    def old(name):
-        m = box.member(name, load=False)
-        m.call("load", lib=old_release.built("0.2.0", "libdust.so"), conn="loader")
-        return m
-
-    a = box.member("a").create()
-    b = old("b").join(a)
-    line = ["run", "--db", a.path, "--lock", "job", "--", "true"]
-    assert "member %d runs 0.2.0" % b.id() in tool.run(*line, code=1)
-    b.end()
-    b.restart()
-    tool.run(*line)
-    late = old("c")
-    late.open(late.path)
-    assert "uses named locks" in str(late.error("SELECT dust_join(?, ?, ?)", late.address, a.address, late.keyfile()))

@@ -96,16 +96,6 @@ def test_files_at_any_depth_are_imported_or_named(box, way):
     assert names(box.path("storage")) == [deep] and output.count("too.db was not imported") == 1
 
 
-def test_a_new_member_joins_a_cluster_of_version_0_2_0(box):
-    """Its leader takes no directory member, so the program's own file joins."""
-    os.mkdir(box.path("old"))
-    seed = address()
-    said(Process(box, [old_release.built("0.2.0", "dust"), "serve", "old/main.db", "--bind", seed]), "leader: member")
-    create(box, ["--bind", address(), "--join", seed, "--role", "standby"], "storage/main.db")
-    assert tool.sql(box.path("old/main.db"), "SELECT count(*) FROM t") == [[0]]
-    assert not list(Path(box.path("storage")).glob(".member*"))
-
-
 def test_a_member_that_another_process_has_begun_to_create_is_left_alone(box):
     """The monitor's search for members finds its data directory, which is still empty."""
     own = address()

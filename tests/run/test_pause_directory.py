@@ -282,12 +282,12 @@ def test_without_room_the_pause_says_that_the_databases_are_not_plain(box, small
 
 def test_members_of_the_last_release_take_part(box):
     with PauseSite(box, 3) as site:
-        site[1].command = site[2].command = old_release.built("0.6.0", "dust")
+        site[1].command = site[2].command = old_release.built("0.8.0", "dust")
         m = site.form()
         assert m is site[0]
-        site[1].dust("pause")
+        m.dust("pause")
         m.shell("cp -a data copy\n" + UPGRADE)
-        site[1].dust("resume")
+        m.dust("resume")
         assert site.next_start() == NEW
         m.dust("pause")
         m.shell("rm -rf data; mv copy data")

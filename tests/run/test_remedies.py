@@ -283,7 +283,7 @@ def began_alone(site):
 @row("versions")
 def an_older_member(site):
     old = site.start().add_machine()
-    old.use(old_release.built("0.6.0" if site.has_data_flag else "0.3.0", "dust"))
+    old.use(old_release.built("0.8.0", "dust"))
     old.start()
     old.await_ready()
     if site.has_data_flag:  # until then, the command has the paths of the machine that is asked

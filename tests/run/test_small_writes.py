@@ -1,11 +1,9 @@
 """A small write in place costs about its own size, and comes back in every way (tools/file_replication/chunks.h)."""
 import pytest
 
-import old_release
 import tool
-from cluster import SCALE, wait_until
+from cluster import SCALE
 from data_machines import DataSite
-from static_left_out import is_static
 
 SMALL_PACKS = {"LIBDUST_PACK_BYTES": str(1 << 16)}
 EDIT = """
@@ -73,28 +71,3 @@ def test_one_file_is_restored_with_the_packs_of_its_bases(box):
         m.output_of(m.dust, "restore", f"file://{archive}", "all/")
         for restored in "one", "all/index":
             assert (m.folder / restored).read_bytes() == (m.data / "index").read_bytes()
-
-
-@pytest.mark.skipif(is_static(), reason="it runs an older release")
-def test_deltas_begin_when_the_last_member_is_upgraded(box):
-    with DataSite(box) as site:
-        for machine in site:
-            machine.dust = old_release.built("0.6.0", "dust")
-        holder = site.start("--election", "300ms")
-        holder.run.py(EDIT, [3 << 20, 1, 2])
-        for seed, machine in enumerate([holder, *site.besides(holder)], 2):
-            assert in_store(holder, "SELECT format FROM state") == [2]
-            machine.stop()
-            machine.dust = tool.DUST
-            machine.start("--election", "300ms")
-            if machine is holder:
-                holder = site.next_holder()
-            holder.run.py(EDIT, [3 << 20, seed, 2])
-            for other in site.besides(holder):
-                other.await_files_of(holder)
-
-        wait_until("the store has format 3", lambda: in_store(holder, "SELECT format FROM state") == [3], 60, 0.1)
-        holder.run.py(EDIT, [3 << 20, 9, 2])
-        assert in_store(holder, "SELECT count(base) FROM chunk")[0] >= 2
-        for other in site.besides(holder):
-            other.await_files_of(holder)

@@ -5,7 +5,6 @@ import os
 import signal
 import sqlite3
 import struct
-import subprocess
 import urllib.request
 from pathlib import Path
 
@@ -13,7 +12,7 @@ import pytest
 
 import old_release
 import tool
-from cluster import LIB, PYTHON, SLOW, address, child_env, free_port, wait_until
+from cluster import LIB, PYTHON, address, free_port, wait_until
 from machines import Machine
 from process_tree import is_running, signal_all
 from programs import dust_run, said
@@ -350,23 +349,10 @@ def test_bad_flags(box, flags, text):
 
 def test_it_works_beside_a_host_process_of_the_last_release(box):
     m = box.member("old", load=False)
-    m.call("load", lib=old_release.built("0.3.0", "libdust.so"), conn="loader")
+    m.call("load", lib=old_release.built("0.8.0", "libdust.so"), conn="loader")
     m.create()
     run = dust_run(box, "--db", m.path, "--lock", "app", "--restart", "--health", "true", "--", "sh", "-c", "read x")
     said(run, "passes its health check")
     tool.run("ready", "--lock", "app", m.path)
     assert run.p.stdin.write("\n")
     said(run, "the program exited with 0")
-
-
-def test_a_release_without_locks_does_not_start_where_one_was_used(box):
-    members = box.cluster(3)
-    tool.run("run", "--db", members[0].path, "--lock", "job", "--", "true")
-    granted = members[0].index() - 1
-    for m in members[:2]:
-        wait_until("a snapshot has the locks", lambda: m.status()["snapshot_index"] >= granted)
-    members[1].end()
-    done = subprocess.run([old_release.built("0.2.0", "dust"), "serve", members[1].path], env=child_env(),
-                          capture_output=True, text=True, timeout=60 * SLOW)
-    assert done.returncode != 0 and "newer" in done.stderr, done.stderr
-    members[1].restart().sql("CREATE TABLE t(x)")

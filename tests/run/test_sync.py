@@ -6,12 +6,10 @@ from pathlib import Path
 
 import pytest
 
-import old_release
 import tool
 from cluster import PYTHON, SLOW, Process, address, wait_until
 from process_tree import signal_all
 from programs import said
-from static_left_out import is_static
 from sync_machines import FILES, NO_OVERRIDE, WAYS, SyncSite, describe
 
 AS_ROOT = pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root")
@@ -324,29 +322,6 @@ def test_both_versions_are_kept_if_every_file_was_replaced(box):
     subprocess.run("sed -i s/real/new/ up/*", shell=True, cwd=holder.data, check=True)
     machines.start("--files", "data/up")
     assert (holder.data / "up/secret").read_text() == "new\n" and holder.set_aside() == {"secret": "real\n"}
-
-
-@pytest.mark.skipif(is_static(), reason="the last release is built with the system's libraries")
-def test_the_last_release_is_upgraded_one_member_at_a_time_under_uploads(box):
-    """Its `*` also matched slashes, so only its holder has up/report.log."""
-    machines, flags = SyncSite(box), [*FILES, "--files-exclude", "data/*.log"]
-    for machine in machines:
-        machine.dust = old_release.built("0.5.0", "dust")
-    holder = machines.start(*flags)
-    holder.shell("mkdir up; echo mine > up/report.log; echo 1 > app.log")
-    for machine in [*machines.besides(holder), holder]:
-        holder.run.py(UPLOAD_IN_BACKGROUND)
-        machine.stop()
-        machine.dust = tool.DUST
-        machine.start(*flags)
-        if machine is not holder:
-            machine.says("waiting for the lock app, which")
-    holder = machines.next_holder()
-    holder.kill()
-    successor = machines.next_holder()
-    names = [name for name, in successor.run.sql("SELECT x FROM t")]
-    assert len(names) > 2 and [name for name in names if (successor.data / name).read_text() != name] == []
-    assert (successor.data / "up/report.log").read_text() == "mine\n" and not (successor.data / "app.log").exists()
 
 
 def test_a_member_without_the_flag_does_not_get_the_lock(box):

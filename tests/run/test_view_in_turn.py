@@ -7,7 +7,6 @@ import sys
 
 import pytest
 
-import old_release
 from cluster import ROOT, free_port, scaled, wait_until
 from directories import agree, directories
 from process_tree import signal_all, tree
@@ -187,23 +186,6 @@ def test_nothing_waits_unless_another_member_has_a_view(box, members):
     assert program.end() == 0
     wait_until("the lease is released", lambda: lease(c) == "idle")
     wait_until("no commit waits", lambda: waits(a, 20) + waits(b, 20) == 0)
-
-
-@pytest.mark.parametrize("version", ["0.3.0", "0.4.0"])
-def test_leases_begin_when_the_last_member_is_upgraded(box, version):
-    old = box.member("old", load=False)
-    old.call("load", lib=old_release.built(version, "libdust.so"), conn="loader")
-    old.create().sql("CREATE TABLE t(x)")
-    b, c = box.member("b").join(old), box.member("c").join(old)
-    on_old, program = through_view(box, old.path, name="on old"), view(box, c.path)
-    for order in (old, b, c), (c, b, old):
-        box.led_by(*order)
-        on_old.sql(INSERT)
-        wait_until("no commit waits", lambda: waits(b, 20) == 0 and lease(c) == "off")
-    assert not [text for m in (old, b, c) for text in m.status().values() if "unknown kind" in str(text)]
-    old.kill9()  # the view takes over, with this version
-    wait_until("commits wait", lambda: lease(c) == "held" and waits(b, 20) == 20)
-    in_turn(b, program)
 
 
 def test_a_view_that_a_reader_keeps_behind_refuses_reads(box, members):

@@ -23,7 +23,7 @@ static void take_with(struct machine *m, struct dfile *f)
     struct op *op = op_new(OP_KIND_NONE);
     struct err e;
 
-    if (run_api.begin(f, 1000, &e) == DUST_OK && run_api.read_locks(f, true, seen, &e) == DUST_OK) {
+    if (run_api.begin(f, 1000, &e) == DUST_OK && run_api.read_locks(f, seen, &e) == DUST_OK) {
         struct lock_row *row = lock_table_find(&seen->table, NAME);
 
         row = row != NULL ? row : lock_table_add(&seen->table, NAME);

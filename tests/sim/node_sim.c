@@ -38,7 +38,6 @@
 #include "tests/sim/machine.h"
 #include "tests/sim/points.h"
 #include "tests/sim/sched.h"
-#include "tests/sim/upgrade.h"
 #include "tests/sim/waiting.h"
 
 #define SEED_SECONDS 60 /* of processor time: a seed that takes longer is taken to hang */
@@ -263,7 +262,6 @@ static const char *mode_flag(const struct options *opt)
 {
     return opt->bootstrap        ? " --bootstrap"
            : locks_are_used      ? " --locks"
-           : upgrade_is_used     ? " --upgrade"
            : tenants_are_used    ? " --databases"
            : has_spares          ? " --spares"
            : waiting_is_measured ? " --waiting"
@@ -428,7 +426,6 @@ static int run_ci(const struct options *base, unsigned share)
     } plan[] = {{3, false, 5400, NULL}, {3, false, 1500, &locks_are_used},
         {5, false, 700, NULL}, {5, false, 700, &locks_are_used}, {5, false, 700, &has_spares},
         {3, false, 1500, &tenants_are_used}, {5, false, 300, &tenants_are_used},
-        {3, false, 300, &upgrade_is_used},
         {3, false, 400, &waiting_is_measured}, {5, false, 100, &waiting_is_measured},
         {3, true, 1500, NULL}, {5, true, 500, NULL}};
     uint64_t *hashes =
@@ -448,11 +445,10 @@ static int run_ci(const struct options *base, unsigned share)
     for (size_t i = 0; i < sizeof plan / sizeof plan[0]; i++) {
         opt.n_members = plan[i].n_members;
         opt.bootstrap = plan[i].bootstrap;
-        locks_are_used = tenants_are_used = upgrade_is_used = has_spares = waiting_is_measured = false;
+        locks_are_used = tenants_are_used = has_spares = waiting_is_measured = false;
         if (plan[i].mode != NULL) {
             *plan[i].mode = true;
         }
-        tenants_are_used = tenants_are_used || upgrade_is_used;
         opt.seed_from = jobs_first_seed();
         opt.n_seeds = (plan[i].n_seeds + share - 1) / share;
         run_part(&opt, &t);
@@ -496,7 +492,7 @@ static int usage(FILE *to, int status)
 {
     fprintf(to,
         "usage: node_sim [--seeds FROM COUNT] [--members 3|5] [--jobs J] [--stop-after N]\n"
-        "                [--bootstrap | --locks | --databases | --upgrade | --spares | --waiting] [--verbose] [--verbose]\n"
+        "                [--bootstrap | --locks | --databases | --spares | --waiting] [--verbose] [--verbose]\n"
         "       node_sim --points STEP | --point SCENE CHANGE VARIANT [the same]\n"
         "       node_sim --ci | --explore [--jobs J]\n"
         "\n"
@@ -505,7 +501,6 @@ static int usage(FILE *to, int status)
         "--bootstrap: each cluster forms by bootstrap_expect, under faults.\n"
         "--locks: the clients take a named lock from each other, and write under it.\n"
         "--databases: other clients create, import, use, replace, rename and drop added databases.\n"
-        "--upgrade: the same, and one member cannot rename until it is started again.\n"
         "--spares: five members, of which two are spares.\n"
         "--waiting: one fault in each seed, and a bound on the time without a commit.\n"
         "--verbose: what happens in each; twice: every transaction, and what dust logs. Exit status 0: none\n"
@@ -576,8 +571,6 @@ int main(int argc, char **argv)
             locks_are_used = true;
         } else if (strcmp(arg, "--databases") == 0) {
             tenants_are_used = true;
-        } else if (strcmp(arg, "--upgrade") == 0) {
-            tenants_are_used = upgrade_is_used = true;
         } else if (strcmp(arg, "--spares") == 0) {
             has_spares = true;
         } else if (strcmp(arg, "--waiting") == 0) {

@@ -273,8 +273,7 @@ static void replace(struct connection *c)
 
 static bool has_had_no_effect(const char *error)
 {
-    return strstr(error, "has no database") != NULL || strstr(error, "cannot be renamed to") != NULL ||
-           strstr(error, "to be upgraded") != NULL;
+    return strstr(error, "has no database") != NULL || strstr(error, "cannot be renamed to") != NULL;
 }
 
 /* Renames `n` names, each to the one that lies as far behind `to`. */

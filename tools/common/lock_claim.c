@@ -21,7 +21,7 @@ static int begin_change(struct lock_claim *h, struct err *e)
 {
     int rv = member_api->begin(h->file.f, WRITE_LOCK_MS, e);
 
-    return rv == DUST_OK ? member_api->read_locks(h->file.f, true, &h->seen, e) : rv;
+    return rv == DUST_OK ? member_api->read_locks(h->file.f, &h->seen, e) : rv;
 }
 
 /* Commits the table if `rv` is DUST_OK. Returns the outcome. */
@@ -229,7 +229,7 @@ static bool holds_back(struct lock_claim *h, const struct lock_row *row)
 int claim_try(struct lock_claim *h, struct err *e)
 {
     bool is_reluctant = h->reluctance_ms != 0 || clock_ms() < h->not_before_ms;
-    int rv = h->watched != 0 || is_reluctant ? member_api->read_locks(h->file.f, false, &h->seen, e) : DUST_OK;
+    int rv = h->watched != 0 || is_reluctant ? member_api->read_locks(h->file.f, &h->seen, e) : DUST_OK;
     const struct lock_row *row = own_row(h);
 
     if (rv != DUST_OK) {
@@ -259,7 +259,7 @@ enum claim_news claim_renew(struct lock_claim *h)
 
     /* A table that cannot be read proves nothing. The deadline ends the program if the renewals fail too. */
     h->confirmed_ms = confirmed_ms > h->confirmed_ms ? confirmed_ms : h->confirmed_ms;
-    if (member_api->read_locks(h->file.f, false, &h->seen, &e) != DUST_OK) {
+    if (member_api->read_locks(h->file.f, &h->seen, &e) != DUST_OK) {
         return CLAIM_KEPT;
     }
     row = own_row(h);

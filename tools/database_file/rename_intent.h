@@ -8,7 +8,7 @@
  * Failure cases
  *   - The machine or the program dies at any step: before the next start, the move is finished if the databases have moved.
  *   - The rename fails without a majority, and may still take effect: the intent stays until then, or until the rename is repeated.
- *   - The program's user may not write to the top, or the next holder is of an older release: the files keep their old names. */
+ *   - The program's user may not write to the top: the files keep their old names. */
 #ifndef DUST_TOOLS_DATABASE_FILE_RENAME_INTENT_H
 #define DUST_TOOLS_DATABASE_FILE_RENAME_INTENT_H
 

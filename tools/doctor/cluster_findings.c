@@ -3,6 +3,7 @@
 #include "raft/util/address.h"
 #include "tools/doctor/remedy.h"
 #include "vfs/util/report.h"
+#include "vfs/util/version_number.h"
 
 #define IF_LOST                                                                                                        \
     "If a majority of the voters is lost for good, stop this member, and `dust recover --in-place %s` saves its data."
@@ -407,6 +408,7 @@ static void check_versions(struct exam *x)
 {
     struct listed_member oldest = {.version = NULL};
     const char *newest = NULL;
+    struct finding f = {.level = FINDING_WARNING, .check = CHECK_VERSIONS};
 
     for (size_t i = 0; i < x->n_members; i++) {
         struct listed_member m = exam_member_at(x, i);
@@ -418,15 +420,24 @@ static void check_versions(struct exam *x)
             }
         }
     }
-    if (newest != NULL && !is(newest, oldest.version)) {
-        findings_add(
-            x->out, (struct finding){FINDING_WARNING, CHECK_VERSIONS, oldest.id,
-                        say("The members run different versions of dust, from %s to %s", oldest.version, newest),
-                        say("Some features work only when all have them. Upgrade one member at a time. Begin with %s: "
-                            "install %s there, stop the programs that use the database, and start it again:",
-                            oldest.address, newest),
-                        remedy_restart(x, oldest.id)});
+    if (newest == NULL || is(newest, oldest.version)) {
+        return;
     }
+    f.member = oldest.id;
+    if (strverscmp(oldest.version, PREVIOUS_RELEASE) < 0 && strverscmp(newest, PREVIOUS_RELEASE) > 0) {
+        f.problem = say("Member %lld at %s runs dust %s, so the members of %s refuse it", oldest.id, oldest.address,
+            oldest.version, newest);
+        f.advice = say(UPGRADE_ADVICE ". Install " PREVIOUS_RELEASE " or later on %s, stop the programs that use the "
+                                      "database there, and start it again:",
+            oldest.address);
+    } else {
+        f.problem = say("The members run different versions of dust, from %s to %s", oldest.version, newest);
+        f.advice = say("Some features work only when all have them. Upgrade one member at a time. Begin with %s: "
+                       "install %s there, stop the programs that use the database, and start it again:",
+            oldest.address, newest);
+    }
+    f.command = remedy_restart(x, oldest.id);
+    findings_add(x->out, f);
 }
 
 void cluster_check(struct exam *x)

@@ -49,17 +49,11 @@ static enum part guess_part(const struct exam *x, const struct listed_member *m,
 {
     size_t row = exam_find(x, FACTS_PROGRAMS, "member", m->id);
     bool waits = is(text(x, FACTS_PROGRAMS, row, "state"), "waiting");
-    bool is_older = m->health != NO_ROW && reported(x, m, "condition") == NULL;
 
     if (m->id == lock->holder && !waits) {
         return PART_RUNS;
     }
-    if (row == NO_ROW) {
-        return PART_NONE;
-    }
-
-    /* Only a member of an older release, which makes no reports, counts as ready on this evidence. */
-    return is_older && waits && text(x, FACTS_PROGRAMS, row, "problem") == NULL ? PART_READY : PART_HINDERED;
+    return row != NO_ROW ? PART_HINDERED : PART_NONE;
 }
 
 /* Decides whether dust_programs shows the program as started. That table is a moment ahead of this member's records. */

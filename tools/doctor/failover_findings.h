@@ -1,7 +1,7 @@
 /* failover_findings - does the program of each lock run, and would it go on if its machine failed?
  *
- * A lock is known from the start records, which outlast their processes, and from dust_locks. A member of an older release has no
- * records, so its one row in dust_programs stands for each lock. */
+ * A lock is known from the start records, which outlast their processes, and from dust_locks. If a member's records are not current,
+ * its one row in dust_programs stands for each lock. */
 #ifndef DUST_TOOLS_DOCTOR_FAILOVER_FINDINGS_H
 #define DUST_TOOLS_DOCTOR_FAILOVER_FINDINGS_H
 

@@ -225,11 +225,10 @@ static void check_delivery(struct exam *x, const struct webhook_facts *w)
     } else if (w->lag_s >= WEBHOOK_BEHIND_S) {
         f.check = CHECK_WEBHOOK_BEHIND;
         f.problem = say("The webhook is %lld s behind", w->lag_s);
-        f.advice = w->sender != 0
-                       ? say("Its receiver is slower than the writers, or does not answer. Check it. To see "
-                             "whether the lag shrinks:")
-                       : say("No member sends it. That needs a majority, and 0.3.0 or later on every member. "
-                             "The members' logs have the cause. To see their state:");
+        f.advice = w->sender != 0 ? say("Its receiver is slower than the writers, or does not answer. Check it. To see "
+                                        "whether the lag shrinks:")
+                                  : say("No member sends it. That needs a majority. "
+                                        "The members' logs have the cause. To see their state:");
     } else {
         return;
     }

@@ -179,7 +179,7 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     for (int i = 0; rv == EXIT_OK && i < FACT_TABLES; i++) {
         struct table *t = &tables[i];
 
-        /* Only dust_status is needed: an offline member lists no members, and an older host process lacks tables. */
+        /* Only dust_status is needed: an offline member lists no members. */
         if (sqlite3_get_table(db, queries[i], &t->cells, &t->rows, &t->columns, NULL) != SQLITE_OK &&
             i == FACTS_STATUS) {
             rv = complain_sql(db, path);

@@ -64,7 +64,7 @@ static int print_table(const struct request *r, const char *path, const char *sq
         rv = is_checkpoint_only(db) ? print_checkpoint_status(db, r->json) : print_sql(db, sql, r->json);
         if (rv == EXIT_OK && r->command->id == COMMAND_STATUS) {
             fflush(stdout);
-            sqlite3_exec(db, TROUBLED_DATABASES, name_troubled, NULL, NULL); /* an older host process lacks the table */
+            sqlite3_exec(db, TROUBLED_DATABASES, name_troubled, NULL, NULL);
         }
         sqlite3_close(db);
     }

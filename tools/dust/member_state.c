@@ -15,7 +15,7 @@
 
 #define CUT_OFF_WARNING_MS 5000U
 
-enum { ID, ADDRESS, ROLE, STATE, IS_SELF, IS_LEADER, MEMBERS_COLUMNS = 9 /* that every version has */ };
+enum { ID, ADDRESS, ROLE, STATE, IS_SELF, IS_LEADER, MEMBERS_COLUMNS = 9 /* of the call "dust_members" */ };
 
 /* ---- looking ---- */
 

@@ -35,7 +35,7 @@ static int await_move(struct lock_claim *h, uint64_t member, uint64_t until)
     for (; clock_ms() < until; poll(NULL, 0, CLAIM_LOOK_MS)) {
         const struct lock_row *row;
 
-        if (member_api->read_locks(h->file.f, false, &h->seen, &e) != DUST_OK) {
+        if (member_api->read_locks(h->file.f, &h->seen, &e) != DUST_OK) {
             continue;
         }
         row = lock_table_find(&h->seen.table, h->name);

@@ -185,14 +185,11 @@ static int check_program(struct link *link, const char *name, uint64_t until, st
             unhealthy[PROBLEM].type == CELL_TEXT ? unhealthy[PROBLEM].text : "");
     }
     rows_free(&programs);
-
-    /* An older host process has no such table, and takes no reports. */
-    return rv == DUST_VERSION ? DUST_OK : rv;
+    return rv;
 }
 
 /* Fails if all of the member's databases are blocked or have failed. A holder that can use any of its databases stays
- * ready, so that one bad file among many does not take it out of a load balancer. An older host process has no such
- * table. */
+ * ready, so that one bad file among many does not take it out of a load balancer. */
 static int check_databases(struct link *link, uint64_t until, struct err *e)
 {
     enum { NAME = 1, STATE = 3 };

@@ -185,14 +185,10 @@ static void shrink_index(struct sync *s)
     }
 }
 
-/* Does the most pressing piece of work: the upgrade, a move that is under way, a drop, or the choice of the next move.
+/* Does the most pressing piece of work: a move that is under way, a drop, or the choice of the next move.
  * Returns whether there may be more. */
 static bool take_step(struct sync *s, struct compaction *c)
 {
-    sync_store_upgrade(s);
-    if (s->stored.format < PACKS_FORMAT) {
-        return false;
-    }
     if (c->is_moving) {
         c->is_moving = move_some(s, c->source);
         return true;

@@ -10,7 +10,6 @@
  *   - The index lists a pack before that is created, and until it is dropped.
  *   - A pack commits before the index that refers to its rows. So every point of the log has all chunks of its entries.
  *   - A pack's id is random, and is never used again.
- *   - The index gets format 2, which has packs and which 0.5.0 refuses, only when every member has a later version.
  *
  * Failure cases
  *   - The holder dies between the two commits: the pack has rows that nothing refers to, until it is dropped.

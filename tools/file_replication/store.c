@@ -23,18 +23,21 @@
 /* README.md explains the tables. A chunk's count is apart from its bytes, because SQLite rewrites a whole row. */
 static const char schema[] =
     "CREATE TABLE state(id, seq, pruned_seq, epoch, holder, token, entries, files, bytes, names, exclusions, format);"
-    "INSERT INTO state VALUES(random(), 0, 0, 1, 0, 0, 0, 0, 0, '', '', 1);"
+    "INSERT INTO state VALUES(random(), 0, 0, 1, 0, 0, 0, 0, 0, '', '', 3);"
     "CREATE TABLE seeded(name PRIMARY KEY) WITHOUT ROWID;"
     "CREATE TABLE entry(path BLOB PRIMARY KEY, seq, " ENTRY_COLUMNS ");"
     "CREATE INDEX entry_by_seq ON entry(seq);"
     "CREATE INDEX tombstone ON entry(seq) WHERE mode = 0;"
-    "CREATE TABLE chunk(hash BLOB PRIMARY KEY, refs, size, data) WITHOUT ROWID;"
+    "CREATE TABLE chunk(hash BLOB PRIMARY KEY, refs, size, data, pack NOT NULL DEFAULT 0, base) WITHOUT ROWID;"
+    "CREATE INDEX chunk_by_pack ON chunk(pack, data);"
     "CREATE INDEX garbage ON chunk(size) WHERE refs = 0;"
     "CREATE TABLE chunk_data(id INTEGER PRIMARY KEY, bytes BLOB);"
+    "CREATE TABLE pack(id INTEGER PRIMARY KEY, is_sealed, bytes, live_bytes);"
     "CREATE TABLE unstored(path BLOB PRIMARY KEY, full_path, member, token);"
     "CREATE TABLE member(id INTEGER PRIMARY KEY, names, exclusions, epoch, digest, files, is_chosen DEFAULT 0,"
     " problem DEFAULT '', set_aside DEFAULT '');";
 
+/* These bring a store that an earlier release has made to the same schema. */
 static const char add_packs[] = "ALTER TABLE chunk ADD COLUMN pack NOT NULL DEFAULT 0;"
                                 "CREATE INDEX chunk_by_pack ON chunk(pack, data);"
                                 "CREATE TABLE pack(id INTEGER PRIMARY KEY, is_sealed, bytes, live_bytes);"
@@ -63,7 +66,7 @@ void sync_store_create_tables(struct sync *s)
         /* Look again under the write lock, because another member may have been first. */
         sql_script(&s->store, sync_store_has_tables(&s->store) ? "" : schema);
     }
-    if (!sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'skipped'", "")) { /* 0.5.0 ignores it */
+    if (!sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'skipped'", "")) {
         sql_begin_write(&s->store);
         sql_script(&s->store, SKIPPED_STORE_TABLE);
     }
@@ -278,20 +281,9 @@ struct file_entry sync_store_get(struct sync *s, const char *key)
 
 /* ---- writing ---- */
 
-/* Returns the newest format that every member can read. */
-static int64_t common_format(struct sync *s)
-{
-    return sql_run(&s->store,
-        "SELECT min(CASE WHEN ifnull(version, '0.1.0') GLOB '0.[1-5].*' THEN 1 WHEN version GLOB '0.6.*' THEN 2 ELSE 3 "
-        "END) FROM temp.dust_members",
-        "");
-}
-
 void sync_store_upgrade(struct sync *s)
 {
-    int64_t format = s->stored.format < DELTAS_FORMAT ? common_format(s) : 0;
-
-    if (format <= s->stored.format) {
+    if (s->stored.format == DELTAS_FORMAT) {
         return;
     }
     sql_begin_write(&s->store);
@@ -299,7 +291,7 @@ void sync_store_upgrade(struct sync *s)
     if (s->stored.format < PACKS_FORMAT) {
         sql_script(&s->store, add_packs);
     }
-    if (s->stored.format < DELTAS_FORMAT && format >= DELTAS_FORMAT) {
+    if (s->stored.format < DELTAS_FORMAT) {
         sql_script(&s->store, add_deltas);
     }
     if (sql_end(&s->store)) {

@@ -46,7 +46,7 @@ struct file_entry sync_store_get(struct sync *s, const char *key);
 
 /* ---- for the holder ---- */
 
-/* Gives the store the newest format that every member can read. It has no transaction. */
+/* Gives a store of an earlier release the present format. The holder calls it before it stores anything. It has no transaction. */
 void sync_store_upgrade(struct sync *s);
 
 /* A new version: begin, put each entry, and commit. The first fails with DUST_MOVED if the directories are to be seeded again. */

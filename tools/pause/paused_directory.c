@@ -297,9 +297,7 @@ int paused_set_mark(struct paused_directory *p, bool is_marked)
     if (rv == DUST_OK && is_marked && access(DATA_FILE(p->first, PARKED_MARK), F_OK) != 0) {
         rv = smallfile_save(DATA_DIR(p->first), PARKED_MARK, "", 0, &p->e);
     }
-
-    /* A host process of an older release has never followed the mark. */
-    return rv == DUST_VERSION && !is_marked ? DUST_OK : rv;
+    return rv;
 }
 
 static enum tree_step delete_matching(void *pattern, const char *path, enum tree_kind kind)

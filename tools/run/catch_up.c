@@ -49,12 +49,9 @@ static bool open_quietly(struct member_file *m, const char *first)
 /* Returns whether the member knows the names of all the cluster's databases, after a short wait for that. */
 static bool has_names(struct dfile *f, const char *first, bool asks_leader, struct name_status *status)
 {
-    char why[READY_TEXT_MAX];
     struct err e;
     int rv = member_api->await_names(f, asks_leader, asks_leader ? ASK_MS : LOOK_MS, status, &e);
-
-    /* A host process of an older release cannot be asked, and has caught up if it is ready. */
-    bool is_current = rv == DUST_VERSION ? ready_probe(first, ASK_MS, why) : rv == DUST_OK && status->is_current;
+    bool is_current = rv == DUST_OK && status->is_current;
 
     /* This gives a placeholder its real name if data has arrived, so that the program finds the file. */
     if (is_current) {

@@ -134,7 +134,7 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     return rc == SQLITE_OK;
 }
 
-/* A leader before version 0.3.0 takes no directory member. For the other reason, see GIVES_WAY_VARIABLE. */
+/* See GIVES_WAY_VARIABLE. */
 bool hosting_gives_way(const struct launch_plan *plan)
 {
     struct stat st;

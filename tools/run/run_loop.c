@@ -982,7 +982,7 @@ static bool holder_is_stopping(struct loop *l)
 {
     struct err e;
 
-    return member_api->read_locks(l->claim.file.f, false, &l->claim.seen, &e) == DUST_OK &&
+    return member_api->read_locks(l->claim.file.f, &l->claim.seen, &e) == DUST_OK &&
            other_program_is_stopping(l->first, holder_of(&l->claim));
 }
 

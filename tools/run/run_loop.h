@@ -26,7 +26,6 @@
  *   - The member does not answer: the lock lapses. Without a lock, the time does not count against the program.
  *   - The member leaves its cluster: with --health or --restart the program is stopped, and the exit code is 0.
  *   - The paused member dies: nothing takes over until `dust resume`. If it returns before that, it is paused again.
- *   - The host process runs an older release: the program is supervised all the same, but nothing shows its state.
  *   - The job on the other member is killed with its machine: this process goes when that member has been silent for a while.
  *   - The holder gets its signal a second or more after the others, or its program needs longer than they stay: the lock lapses,
  *     and the holder ends without waiting for a commit that is under way.

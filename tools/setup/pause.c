@@ -5,7 +5,6 @@
  * Invariant: a pause is not ended while its machine is up and may have changes that are not stored.
  *
  * Failure cases
- *   - A member runs a release before 0.6.0: it would ignore the pause, which is therefore refused.
  *   - The command is killed: the pause is in force or not, and the command can be repeated.
  *   - The paused machine is down: another takes over after `dust resume`, without the changes that were not stored. */
 #include <errno.h>
@@ -136,26 +135,9 @@ static void forget_former_ports(const struct program_lock *p)
 
 /* ---- pausing ---- */
 
-/* The version of a member that is down is forgotten at a restart. But the store of files got this format only once all had 0.6.0. */
-static bool has_store_of_packs(const struct program_lock *p)
-{
-    const char *first = sqlite3_db_filename(p->db, "main");
-    const char *path = formatted("%.*s" FILE_STORE_PREFIX "%s" FILE_STORE_SUFFIX,
-        (int)(patterns_file_name(first) - first), first, p->claim.name);
-    sqlite3 *store = NULL;
-    bool has = is_member(path) && open_in_member(first, path, &store) == SQLITE_OK &&
-               one_int(store, "SELECT format >= 2 FROM state", 0);
-
-    sqlite3_close(store);
-    return has;
-}
-
-/* Refuses a pause if no program uses the lock, or a member is too old to obey it. Returns an exit code. */
+/* Refuses a pause if no program uses the lock. Returns an exit code. */
 static int check_may_pause(const struct program_lock *p)
 {
-    static const char older[] = "SELECT group_concat(address, ', ') FROM temp.dust_members "
-                                "WHERE ifnull(version, ?) GLOB '0.[1-5].*'";
-    const char *addresses = formatted("%z", one_text(p->db, older, has_store_of_packs(p) ? "0.6.0" : "0.1.0"));
     char *known = one_text(p->db,
         "SELECT name FROM temp.dust_starts WHERE kind = 'lock' AND name = ?1 "
         "UNION SELECT name FROM temp.dust_locks WHERE state = 'paused' AND name = ?1",
@@ -163,11 +145,6 @@ static int check_may_pause(const struct program_lock *p)
 
     if (formatted("%z", known)[0] == '\0') {
         return complain(EXIT_FAILED, "no member runs a program with the lock %s. Check its name", p->claim.name);
-    }
-    if (addresses[0] != '\0') {
-        return complain(EXIT_FAILED,
-            "a pause needs dust 0.6.0 on every member, and %s is not known to have it. Upgrade and start that",
-            addresses);
     }
     return EXIT_OK;
 }

@@ -94,7 +94,7 @@ struct lock_row program_lock_row(struct program_lock *p)
     const struct lock_row *row = NULL;
     struct err e;
 
-    if (member_api->read_locks(p->claim.file.f, false, &p->claim.seen, &e) == DUST_OK) {
+    if (member_api->read_locks(p->claim.file.f, &p->claim.seen, &e) == DUST_OK) {
         row = lock_table_find(&p->claim.seen.table, p->claim.name);
     }
     return row != NULL ? *row : (struct lock_row){.member = 0};

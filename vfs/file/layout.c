@@ -7,26 +7,14 @@
  * - A version is a whole number of dust's pages. If SQLite's pages are smaller, the last one is padded with zeros.
  *   SQLite ignores the padding, because it takes the size of the database from the header.
  * - dust's page at 1 GiB is normally never stored, because SQLite keeps it for its locks. If SQLite's pages are
- *   smaller, the rest of that page holds data, and it carries a tag that says so (lockpage.h).
- * - A release that assumes equal sizes cannot checkpoint such a version. So the size changes only while every member
- *   and the host process are known to cope (raft/membership/features.c). Otherwise PRAGMA page_size is ignored with a
- *   log line, since programs send it on every open, and a commit that changes the size is refused. */
+ *   smaller, the rest of that page holds data, and it carries a tag that says so (lockpage.h). */
 #include "vfs/file/layout.h"
 
-#include <poll.h>
 #include <sqlite3ext.h>
 
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/lockpage.h"
 #include "vfs/format/new_header.h"
-#include "vfs/util/clock.h"
-
-#define FEATURE_WAIT_MS 2000 /* after a start, a join or an election, the news takes a few heartbeats */
-#define FEATURE_POLL_MS 2
-
-static const char not_every_member[] =
-    "the page size can be changed only while every member, and its host process, is reachable and runs a version of "
-    "dust that supports it. Start or upgrade them, then open the database again and retry";
 
 static bool read_header(struct dfile *f, uint8_t *header)
 {
@@ -38,21 +26,6 @@ uint32_t layout_visible_pages(struct dfile *f)
     uint8_t header[HEADER_SIZE];
 
     return f->snap.n_pages == 1 && read_header(f, header) && header_is_placeholder(header) ? 0 : f->snap.n_pages;
-}
-
-/* Decides whether SQLite may use this page size. For another one than dust's, it waits briefly to hear that every
- * member supports that. */
-static bool cluster_supports(struct dfile *f, uint32_t size)
-{
-    uint64_t until = clock_ms() + FEATURE_WAIT_MS;
-
-    while (size != f->db->page_size && !store_any_page_size(f->store)) {
-        if (clock_ms() >= until) {
-            return false;
-        }
-        poll(NULL, 0, FEATURE_POLL_MS);
-    }
-    return true;
 }
 
 /* The header in the file's snapshot or, outside a transaction, in the head. */
@@ -78,19 +51,12 @@ bool layout_is_new(struct dfile *f)
     return !peek_at_header(f, header) || header_is_placeholder(header);
 }
 
-bool layout_accepts_page_size(struct dfile *f, uint32_t size)
+bool layout_accepts_page_size(struct dfile *f)
 {
     uint8_t header[HEADER_SIZE];
-    bool no_tables = peek_at_header(f, header) && header_n_pages(header) == 1;
-    struct err e;
 
     /* The size can change only while the database has no more than its first page. */
-    if (!no_tables || size == header_page_size(header) || cluster_supports(f, size)) {
-        return no_tables;
-    }
-    err_set(&e, DUST_REFUSED, "PRAGMA page_size=%u was ignored: %s", size, not_every_member);
-    file_fail(f, &e, false);
-    return false;
+    return peek_at_header(f, header) && header_n_pages(header) == 1;
 }
 
 void layout_keep_page_size(struct dfile *f)
@@ -133,10 +99,6 @@ int layout_finish(struct dfile *f, const uint8_t *parent_header, uint32_t *n_pag
     bytes = (uint64_t)header_n_pages(header) * size;
     if (bytes == 0 || bytes / own_size >= UINT32_MAX) {
         return err_set(e, DUST_MISUSE, "cannot commit: the database header has no valid page size or page count");
-    }
-    if (size != old_size && !cluster_supports(f, size)) {
-        return err_set(
-            e, DUST_REFUSED, "cannot change the page size from %u to %u bytes: %s", old_size, size, not_every_member);
     }
     *n_pages = (uint32_t)((bytes + own_size - 1) / own_size);
     rv = cksumvfs_check_commit(f, parent_header, header, e);

@@ -10,8 +10,8 @@ uint32_t layout_visible_pages(struct dfile *f);
 /* Is the database still a placeholder? Also true if that cannot be told now. */
 bool layout_is_new(struct dfile *f);
 
-/* Is SQLite to act on PRAGMA page_size=`size`? Can wait briefly for news of the other members. */
-bool layout_accepts_page_size(struct dfile *f, uint32_t size);
+/* Is SQLite to act on PRAGMA page_size? */
+bool layout_accepts_page_size(struct dfile *f);
 
 /* On a plain file, PRAGMA journal_mode=WAL writes the first page, so that the page size holds for later connections.
  * This does the same for a new database, unless a transaction is open. */

@@ -123,10 +123,8 @@ bool file_is_newest(struct dfile *f)
     }
     if (!store_attached(f->store)) {
         rv = db->rep.confirm_unchanged(db->rep.ctx, f->snap.seq, turn_grant_of(&db->turn, &f->ticket), CONFIRM_WAIT_MS, &e);
-    } else if (lock_info_is_served(f->store)) {
-        rv = remote_confirm_unchanged(f, CONFIRM_WAIT_MS, &e);
     } else {
-        rv = confirmation_check_snapshot(f);
+        rv = remote_confirm_unchanged(f, CONFIRM_WAIT_MS, &e);
     }
     return rv == DUST_OK && store_state(f->store) == STORE_LIVE;
 }

@@ -122,7 +122,7 @@ static int page_size(struct dfile *f, char **arg)
     if (f->own_pragma) {
         return SQLITE_NOTFOUND;
     }
-    if (valid && layout_accepts_page_size(f, (uint32_t)size)) {
+    if (valid && layout_accepts_page_size(f)) {
         f->page_size_set = size != f->db->page_size;
         f->vacuum_page_size = 0;
         return SQLITE_NOTFOUND;

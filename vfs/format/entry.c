@@ -22,7 +22,7 @@
  * The length of the part is exactly that, and so a multiple of 8, as libraft wants it.
  *
  * The SQL text may end with the commit time: a NUL, the letter T, and 8 bytes of microseconds since 1970. It counts as part
- * of the text, so the id covers it. Version 0.1.0 shows the text only up to the NUL, and so can still read such a log.
+ * of the text, so the id covers it.
  * Before the time there may be a new table of named locks: a NUL, the table (lock_table.h), a NUL, the letter L, and 8
  * bytes with the table's length. A transaction of an added database has the token of a named lock there instead: a NUL,
  * the letter F, and 8 bytes. Before all of these, a NUL and the letter V say that the transaction rewrites the database

@@ -7,7 +7,7 @@
  *         72     4  "from"
  *         76    16  the id of the cluster that the data comes from
  *
- * A file that was saved together with other databases of its member is a *part*. Versions up to 0.3.0 see no origin in it.
+ * A file that was saved together with other databases of its member is a *part*.
  *
  *         72     2  "of"
  *         74     2  the start of a BLAKE2b-128 hash of the database's name

@@ -29,7 +29,7 @@ enum lock_state {
     LOCK_OFFERED,  /* a user wants it moved to `next` */
     LOCK_ACCEPTED, /* a process there is waiting for it, so the holder stops its program */
     LOCK_RESERVED, /* released; only `next` may take it before the lease has run out */
-    LOCK_PAUSED,   /* no program runs, and only `member` may take it. Versions before 0.6.0 cannot decode this */
+    LOCK_PAUSED,   /* no program runs, and only `member` may take it */
 };
 
 struct lock_row {

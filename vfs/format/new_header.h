@@ -3,7 +3,7 @@
  * SQLite accepts a page size and an auto-vacuum mode only while the file is empty, but a member's file needs a first
  * page for the header marker. So a cluster that starts on an empty file gets a placeholder page whose change counter is
  * 0, and dust shows that version to SQLite as an empty file (vfs/file/layout.c). SQLite's first commit writes a new
- * page 1 with counter 1. To a plain reader, or to an older release, the placeholder is a database without tables.
+ * page 1 with counter 1. To a plain reader, the placeholder is a database without tables.
  *
  * Pure functions on the first HEADER_SIZE bytes of a database; any thread. */
 #ifndef DUST_VFS_FORMAT_NEW_HEADER_H

@@ -13,6 +13,7 @@
 #include "vfs/util/wait_scope.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
+#include "vfs/util/version_number.h"
 
 #define HELLO_MS 2000u
 #define TRY_MS 20u       /* between two tries to find a host */
@@ -42,7 +43,7 @@ struct attachment {
 int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool holds, struct welcome *w,
     uint64_t until_ms, struct err *e)
 {
-    uint8_t body[13];
+    uint8_t body[17];
     struct pack k = {.p = body, .room = sizeof body};
     struct link_msg m;
     struct unpack u;
@@ -53,6 +54,7 @@ int attachment_hello(struct link *l, uint32_t owner, uint32_t owner_before, bool
     pack_uint(&k, owner, 4);
     pack_uint(&k, owner_before, 4);
     pack_uint(&k, holds, 1);
+    pack_uint(&k, version_number(DUST_VERSION_TEXT), 4);
     rv = link_send(l, LINK_HELLO, body, k.n, NULL, 0, until_ms);
     if (rv == DUST_OK) {
         rv = link_recv(l, &m, until_ms);

@@ -6,6 +6,7 @@
 #include "vfs/ipc/service_impl.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/version_number.h"
 
 #define RELEASE_GRACE_MS 250u /* a holder that is sending a large transaction always has something unread */
 
@@ -31,6 +32,7 @@ static bool welcome(struct guest *g, uint32_t number)
     pack_uint(&k, g->s->mark, 8);
     pack_uint(&k, db->origin, 8);
     pack_uint(&k, db->page_size, 4);
+    pack_uint(&k, version_number(DUST_VERSION_TEXT), 4);
     return guest_send(g, LINK_WELCOME, number, body, k.n);
 }
 

@@ -7,7 +7,8 @@
  * at a time: its answer
  * carries its number, so that the late answer to one that was given up is known as such.
  *
- *     HELLO     version 4, owner 4, owner before 4, 1    ▶ WELCOME  owner 4, mark 8, origin 8, page size 4; or REPLY
+ *     HELLO     version 4, owner 4, owner before 4, 1, release 4
+ *                                                        ▶ WELCOME  owner 4, mark 8, origin 8, page size 4, release 4; or REPLY
  *     TURN      wait_ms 4, lease_ms 4, slot 4 (~0: none) ▶ REPLY    (DUST_OK: it is yours)
  *     RELEASE   the turn, or the place in the queue; 1: 1: that of an earlier host, which is being kept
  *                                                          no answer
@@ -16,11 +17,13 @@
  *                                                        ▶ DONE     code 4, seq 8, pages 4, after 8, text
  *     ABANDON   the outcome of a COMMIT                    no answer
  *     CONFIRM   level 4, freshness_ms 4, wait_ms 4       ▶ REPLY
- *               … and seq 8, for a transaction that has changed nothing; it ends the turn (lock_info_is_served)
+ *               … and seq 8, for a transaction that has changed nothing; it ends the turn
  *     AGREED    seq 8, wait_ms 4, id 16                  ▶ REPLY    (seq 0: the version of this id, maybe yet to come)
  *     DAMAGE    page 4, where 1 (0: app.db, 1: pages)      no answer
  *     CALL      a function or table: call.h of ext/      ▶ ROWS, any number of them; or REPLY
  *     REPLY     code 4, text
+ *
+ * The release is a version_number. Version 0.8.0 neither sends nor reads it, so it cannot be required yet.
  *
  * A message is: length of its body 4, type 1, zeros 3, number 4, body. All little-endian. What comes is checked before it
  * is believed; a message that cannot be ends the connection. */

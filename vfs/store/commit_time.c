@@ -3,18 +3,6 @@
 #include "vfs/store/store_impl.h"
 #include "vfs/util/wall_clock.h"
 
-void commit_time_enable(struct store *s, bool on)
-{
-    if (s->head != NULL && on != commit_time_enabled(s)) {
-        atomic_store(&s->head->records_times, on);
-    }
-}
-
-bool commit_time_enabled(const struct store *s)
-{
-    return s->head != NULL && atomic_load(&s->head->records_times) != 0;
-}
-
 /* Raises the newest known time to `time_us`, unless that is too far ahead of the clock. */
 static void note_at(struct store *s, uint64_t time_us, uint64_t now_us)
 {
@@ -44,14 +32,10 @@ uint64_t commit_time_newest(const struct store *s)
 
 uint64_t commit_time_next(struct store *s)
 {
-    uint64_t now, least, time_us;
+    uint64_t now = wall_clock_us();
+    uint64_t least = commit_time_newest(s) + 1;
+    uint64_t time_us = now < least && least - now <= CLOCK_TOLERANCE_US ? least : now;
 
-    if (!commit_time_enabled(s)) {
-        return 0;
-    }
-    now = wall_clock_us();
-    least = commit_time_newest(s) + 1;
-    time_us = now < least && least - now <= CLOCK_TOLERANCE_US ? least : now;
     if (!s->attached) { /* a client's time is noted when the host process takes its transaction in */
         note_at(s, time_us, now);
     }

@@ -12,26 +12,20 @@
  *     wrong clock dates only the transactions that are written with it, and the times go back before or after them.
  *   - The member restarts: it finds the newest time in its log (raft/replication/log_start.c).
  *   - The member got its pages by a snapshot transfer: the lease messages bring the newest time (raft/lease/).
- *   - A member or the host process is of a release without commit times: none are recorded (membership/features.c).
  *
  * Any thread. The functions that change something are for the host process only. */
 #ifndef DUST_VFS_STORE_COMMIT_TIME_H
 #define DUST_VFS_STORE_COMMIT_TIME_H
 
-#include <stdbool.h>
 #include <stdint.h>
 
 struct store;
-
-/* Are times recorded? */
-void commit_time_enable(struct store *s, bool on);
-bool commit_time_enabled(const struct store *s);
 
 /* Later transactions must have a later time than this one, unless it is too far ahead of the clock. */
 void commit_time_note(struct store *s, uint64_t time_us);
 uint64_t commit_time_newest(const struct store *s);
 
-/* The time for the transaction that is being committed, or 0 if none is recorded. Also for client processes. */
+/* The time for the transaction that is being committed. Also for client processes. */
 uint64_t commit_time_next(struct store *s);
 
 /* By how much a time was too far ahead of the clock since the last call, or 0. */

@@ -9,7 +9,7 @@
 #define WRITES_PER_REFUSAL 125u
 #define CREDIT_MOST (8 * WRITES_PER_REFUSAL)
 
-_Static_assert(sizeof(struct conflict) == 12, "processes of earlier releases share the table");
+_Static_assert(sizeof(struct conflict) == 12, "processes of the previous release share the table");
 
 static struct conflict *place_of(const struct store *s, uint32_t query)
 {

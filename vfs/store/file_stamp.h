@@ -12,7 +12,6 @@
  *   - The machine restarts: neither the page store nor the time was flushed. A stamp that has reached the disk still
  *     counts if the file was put there since. If the file has changed long after the stamp, it counts as a hint.
  *   - The data directory is copied: the database's copy may have any time.
- *   - The host process was of an older release.
  *
  * The thread that applies commits and the one that makes a checkpoint may both be changing the file. Neither waits. */
 #ifndef DUST_VFS_STORE_FILE_STAMP_H

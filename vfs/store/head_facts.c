@@ -108,7 +108,7 @@ static void adjust_time(int dirfd, const char *path, const struct head_facts *fa
         }
     } else if (facts->changed_ns != 0) {
         st->st_mtim = last_change_timespec(facts->changed_ns);
-    } else { /* the host is of an older release */
+    } else { /* the time is not known yet */
         clock_gettime(CLOCK_REALTIME, &st->st_mtim);
     }
 }

@@ -2,7 +2,7 @@
  * head of the page store, so that stat() can describe a version that the file lacks (head_facts.h).
  *
  * It is written under the store's mutex, before the version is told. So a reader may get it one version early, but never late.
- * It may be unknown until the store's first commit, and is with a host of an older release. The file has the answer then. */
+ * It may be unknown until the store's first commit. The file has the answer then. */
 #ifndef DUST_VFS_STORE_LAST_CHANGE_H
 #define DUST_VFS_STORE_LAST_CHANGE_H
 

@@ -72,11 +72,6 @@ const struct lock_info *lock_info_of(const struct store *s)
     return &s->head->lock;
 }
 
-bool lock_info_is_served(const struct store *s)
-{
-    return atomic_load(&s->head->lock.idle_timeout_ms) != 0;
-}
-
 uint64_t lock_info_member(const struct store *s, char address[LOCK_ADDRESS_SIZE])
 {
     uint64_t id = atomic_load(&s->head->lock.member);

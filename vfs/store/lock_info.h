@@ -1,7 +1,7 @@
 /* lock_info - what the processes of a member know about its write lock, in the page store's shared memory.
  *
  * Nothing here is needed for safety, and nothing is locked. A text that is read while it is written may be a mixture of
- * two, which only garbles a message. A process of an older release neither writes nor reads any of it. Any thread. */
+ * two, which only garbles a message. Any thread. */
 #ifndef DUST_VFS_STORE_LOCK_INFO_H
 #define DUST_VFS_STORE_LOCK_INFO_H
 
@@ -16,7 +16,7 @@ struct store;
 
 /* In the part that only the host process writes. */
 struct lock_info {
-    _Atomic uint32_t idle_timeout_ms; /* 0: the host process runs an older release */
+    _Atomic uint32_t idle_timeout_ms;
     _Atomic uint32_t lock_timeout_ms;
     _Atomic uint32_t losses;    /* how often a holder has lost the lock to one of the two */
     _Atomic uint32_t lost_idle; /* the last one did to idle_timeout */
@@ -28,7 +28,7 @@ struct lock_info {
 struct lock_statement {
     _Atomic uint64_t at_ms;
     char text[LOCK_STATEMENT_SIZE];
-    _Atomic uint64_t worked_ms;  /* versions before 0.4.0 leave it alone */
+    _Atomic uint64_t worked_ms;
     _Atomic uint64_t held_up_ms; /* until when dust has kept a holder waiting; UINT64_MAX: it still does */
 };
 
@@ -42,10 +42,6 @@ void lock_info_note_loss(struct store *s, bool was_idle);
 /* ---- any process ---- */
 
 const struct lock_info *lock_info_of(const struct store *s);
-
-/* Does the host process keep this information? It then also passes the lock on for a transaction that has changed
- * nothing (link.h). */
-bool lock_info_is_served(const struct store *s);
 
 /* The member that holds the write lease, or 0. */
 uint64_t lock_info_member(const struct store *s, char address[LOCK_ADDRESS_SIZE]);

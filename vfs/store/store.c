@@ -128,6 +128,8 @@ int store_format(
     pthread_mutex_lock(&s->mutex);
     store_place(s, page_size);
     s->head->page_size = page_size;
+    atomic_store(&s->head->any_page_size, 1);
+    atomic_store(&s->head->records_times, 1);
     s->next_seq = 2;
     s->base = (struct head_info){.seq = 1, .index = index, .id = *id, .n_pages = n_pages};
     s->applied = index;

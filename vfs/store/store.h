@@ -103,10 +103,6 @@ bool store_stands_on(const struct store *s, const struct vid *id);
 void store_set_caught_up(struct store *s, bool yes);
 bool store_caught_up(const struct store *s);
 
-/* Do all members support a SQLite page size that differs from dust's? The host sets it. */
-void store_set_any_page_size(struct store *s, bool yes);
-bool store_any_page_size(const struct store *s);
-
 /* Host: the reader of this slot, of this attached process, has the write turn (owner 0: none has). Attached: which one had
  * it when that was last said? */
 void store_set_turn_of(struct store *s, uint32_t owner, uint32_t slot);

@@ -296,16 +296,6 @@ bool store_caught_up(const struct store *s)
     return atomic_load_explicit(&s->head->caught_up, memory_order_acquire) != 0;
 }
 
-void store_set_any_page_size(struct store *s, bool yes)
-{
-    atomic_store(&s->head->any_page_size, yes);
-}
-
-bool store_any_page_size(const struct store *s)
-{
-    return atomic_load(&s->head->any_page_size) != 0;
-}
-
 void store_set_turn_of(struct store *s, uint32_t owner, uint32_t slot)
 {
     atomic_store(&s->head->turn_of, owner != 0 ? (uint64_t)owner << 32 | (slot + 1) : 0);

@@ -65,14 +65,14 @@ struct store_head {
     _Atomic uint64_t hosts_own;     /* seq of the newest version that was written in the host process */
     _Atomic uint32_t caught_up;     /* see database.caught_up */
     _Atomic uint64_t turn_of;       /* the attached process that has the write turn, and its slot, from 1; 0: none */
-    _Atomic uint32_t any_page_size; /* see store_any_page_size; a host of an older release leaves it 0 */
-    _Atomic uint32_t records_times; /* see commit_time.h; likewise */
+    _Atomic uint32_t any_page_size; /* 1; client processes of version 0.8.0 read it */
+    _Atomic uint32_t records_times; /* likewise */
     _Atomic uint64_t newest_time_us;
-    struct lock_info lock;          /* likewise */
-    struct lock_tokens named_locks; /* likewise */
+    struct lock_info lock;
+    struct lock_tokens named_locks;
     _Atomic uint32_t awaits_mirrors; /* 1; client processes of version 0.8.0 read it */
-    uint32_t reserved[2]; /* 0; client processes of version 0.4.0 read them */
-    _Atomic uint32_t is_cut_off;                         /* see lock_info.h; likewise */
+    uint32_t reserved[2]; /* 0 */
+    _Atomic uint32_t is_cut_off;                         /* see lock_info.h */
     struct last_change last_change;
     _Alignas(64) struct read_lease_sign read_lease;
     _Atomic uint64_t cut_off_ms; /* since when, by clock_ms(); 0: it is not cut off, or that is not known */

@@ -59,7 +59,7 @@ static void test_lease_state(void **state)
         .roster_len = 3};
     struct note wire = {.kind = 3,
         .term = 9,
-        .num = {10, 11, 1, 13, 14, 15, 16, 17},
+        .num = {10, 11, 40 | 1, 13, 14, 15, 16, 17}, /* members of 0.8.0 need the flags 8 and 32 */
         .id = {first_id, second_id},
         .data = bytes,
         .data_len = 3};
@@ -68,17 +68,17 @@ static void test_lease_state(void **state)
     ASSERT_FORMAT(lease_state, m, wire);
     m.leader_ready = false;
     m.revoked = true;
-    wire.num[2] = 2;
+    wire.num[2] = 40 | 2;
     ASSERT_FORMAT(lease_state, m, wire);
     m.disputed = true;
-    wire.num[2] = 6;
+    wire.num[2] = 40 | 6;
     ASSERT_FORMAT(lease_state, m, wire);
     m.shared = true;
-    wire.num[2] = 22;
+    wire.num[2] = 40 | 22;
     m.early_index = wire.req = 18;
     ASSERT_FORMAT(lease_state, m, wire);
     m.awaited = true;
-    wire.num[2] = 86;
+    wire.num[2] = 40 | 86;
     ASSERT_FORMAT(lease_state, m, wire);
 }
 
@@ -123,7 +123,7 @@ static void test_join(void **state)
     (void)state;
     ASSERT_FORMAT(join_request, request, request_wire);
     ASSERT_FORMAT(join_reply, reply, reply_wire);
-    request.release = (struct release){.features = FEATURE_ANY_PAGE_SIZE | FEATURE_HOST_NAMES, .version = 2 << 10};
+    request.release = (struct release){.features = 3, .version = 2 << 10};
     request_wire.num[7] = 0x80000000003;
     ASSERT_FORMAT(join_request, request, request_wire);
 }

@@ -107,6 +107,7 @@ static void open_store(struct sync *s)
                           "CREATE TEMP TABLE dust_locks(name, member);");
     sync_store_create_tables(s);
     sync_store_read_state(s);
+    s->packs.next_try_ms = UINT64_MAX; /* a pack needs a member */
 }
 
 void machine_start(struct machine *m, const char *directory, const char *exclusion)

@@ -200,7 +200,6 @@ static void test_a_standby_whose_records_are_not_current(void **state)
     (void)state;
     EXPECT("warning no_standby 2: dust doctor /d", R(1, "is_current", "0"), P("member", "2"), P("state", "waiting"),
         WITNESS, APP);
-    EXPECT("", R(1, "is_current", "0"), R(1, "condition", NULL), P("member", "2"), P("state", "waiting"), WITNESS, APP);
 }
 
 static void test_flags(void **state)

@@ -39,19 +39,13 @@ static void write_random(int64_t offset, int64_t n)
     close(fd);
 }
 
-static void start(const char *version_of_one_member)
+static void start(void)
 {
-    struct sync *s = &HOLDER->sync;
-
     seed = 1;
     write_random(0, FILE_BYTES);
     for (int i = 0; i < N_MACHINES; i++) {
         machine_start(&machines[i], "data", NULL);
     }
-    sql_script(&s->store, "ALTER TABLE temp.dust_members ADD COLUMN version DEFAULT '0.7.0'");
-    sql_run(&s->store, "UPDATE temp.dust_members SET version = ? WHERE id = 3", "t", version_of_one_member);
-    sync_store_upgrade(s);
-    s->packs.next_try_ms = UINT64_MAX; /* a pack needs a member */
     machine_hold(HOLDER);
 }
 
@@ -82,7 +76,7 @@ static void a_page_costs_about_twice_its_size_in_the_long_run(void **state)
     int64_t cost = 0;
 
     (void)state;
-    start("0.7.0");
+    start();
     assert_in_range(store_write(PAGE, PAGE), PAGE - 16, PAGE + 16);
     for (int64_t i = 0; i < n_writes; i++) {
         cost += store_write(PAGE * draw(FILE_BYTES / PAGE), PAGE);
@@ -96,7 +90,7 @@ static void a_page_costs_about_twice_its_size_in_the_long_run(void **state)
 static void an_appended_line_costs_its_size(void **state)
 {
     (void)state;
-    start("0.7.0");
+    start();
     store_write(FILE_BYTES, 9001);
     assert_in_range(store_write(FILE_BYTES + 9001, 100), 90, 110);
     assert_true(machines_are_equal(HOLDER, STANDBY));
@@ -105,7 +99,7 @@ static void an_appended_line_costs_its_size(void **state)
 static void the_longest_chain_can_be_read(void **state)
 {
     (void)state;
-    start("0.7.0");
+    start();
     for (int i = 0; i < 70; i++) {
         store_write(i, 8);
         machine_follow(STANDBY);
@@ -116,7 +110,7 @@ static void the_longest_chain_can_be_read(void **state)
 static void random_edits_arrive_and_leave_nothing_behind(void **state)
 {
     (void)state;
-    start("0.7.0");
+    start();
     for (int i = 0; i < 200; i++) {
         int64_t size = machine_stored_size(HOLDER, "index"), n = 1 + draw(1 << draw(17)), kind = draw(12);
 
@@ -143,24 +137,10 @@ static void random_edits_arrive_and_leave_nothing_behind(void **state)
     assert_int_equal(ask("SELECT count(*) FROM chunk") + stored_bytes(), 0);
 }
 
-static void there_is_no_delta_until_every_member_can_read_it(void **state)
-{
-    (void)state;
-    start("0.6.0");
-    assert_int_equal(store_write(0, PAGE), BLOCK_BYTES);
-    assert_int_equal(ask("SELECT format FROM state"), PACKS_FORMAT);
-    assert_true(machines_are_equal(HOLDER, STANDBY));
-
-    ask("UPDATE temp.dust_members SET version = '0.10.0'");
-    sync_store_upgrade(&HOLDER->sync);
-    assert_in_range(store_write(0, PAGE), 1, PAGE + 16);
-    assert_true(machines_are_equal(HOLDER, STANDBY));
-}
-
 static void a_delta_that_was_never_published_releases_its_base(void **state)
 {
     (void)state;
-    start("0.7.0");
+    start();
     write_random(0, PAGE);
     assert_true(cut_read(&HOLDER->sync, &HOLDER->cut, false, UINT64_MAX) && sql_end(&HOLDER->sync.store));
     assert_int_equal(ask("SELECT max(refs) FROM chunk"), 2);
@@ -183,7 +163,7 @@ static void a_damaged_chain_is_refused(void **state)
     int fd;
 
     (void)state;
-    start("0.7.0");
+    start();
     store_write(0, PAGE);
     fd = open("0/data/index", O_RDONLY | O_CLOEXEC);
     assert_int_equal(read(fd, s->block, BLOCK_BYTES), BLOCK_BYTES);
@@ -207,7 +187,6 @@ int main(void)
         SYNC_TEST(an_appended_line_costs_its_size),
         SYNC_TEST(the_longest_chain_can_be_read),
         SYNC_TEST(random_edits_arrive_and_leave_nothing_behind),
-        SYNC_TEST(there_is_no_delta_until_every_member_can_read_it),
         SYNC_TEST(a_delta_that_was_never_published_releases_its_base),
         SYNC_TEST(a_damaged_chain_is_refused),
     };

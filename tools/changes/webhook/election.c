@@ -167,13 +167,12 @@ static void begin_holding(struct election *el)
     el->free_ms = 0;
 }
 
-/* Takes one step in the election of the sender: looks at the lock, and tries to take it if this member may. It reads
- * the table as for a change, which is refused until all members are upgraded. An older member gets no round then. */
+/* Takes one step in the election of the sender: looks at the lock, and tries to take it if this member may. */
 int election_try(struct election *el, enum candidacy candidacy, struct err *e)
 {
     struct lock_claim *claim = &el->claim;
     const struct lock_row *holder;
-    int rv = member_api->read_locks(claim->file.f, true, &claim->seen, e);
+    int rv = member_api->read_locks(claim->file.f, &claim->seen, e);
 
     if (rv != DUST_OK) {
         el->free_ms = 0;

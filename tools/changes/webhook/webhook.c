@@ -19,8 +19,7 @@
  *   - The feed cannot go on: the sender resigns, and does not compete until it can.
  *   - The feed lacks changes that were not delivered: the sender resigns. It reports the gap only if no other member takes over.
  *   - The sender is killed, paused or cut off: its lease runs out.
- *   - The sender is stopped: it goes on for a moment. It releases the lock, unless the receiver may still be working on a request.
- *   - Not all members are upgraded: that is logged, and the changes wait in the feed. */
+ *   - The sender is stopped: it goes on for a moment. It releases the lock, unless the receiver may still be working on a request. */
 #include "tools/changes/webhook/webhook.h"
 
 #include <inttypes.h>
@@ -532,7 +531,7 @@ static enum candidacy candidacy_of(struct webhook *w)
 static bool is_temporary(int rv)
 {
     return rv == DUST_AGAIN || rv == DUST_BUSY || rv == DUST_NOLEADER || rv == DUST_STALE || rv == DUST_VOID ||
-           rv == DUST_UNKNOWN || rv == DUST_VERSION;
+           rv == DUST_UNKNOWN;
 }
 
 /* Tells the lock's claim whether to keep waiting. Only a ready member does, because any other has to look again whether

@@ -163,8 +163,7 @@ static const char database_sums_sql[] =
 static const char databases_sql[] = "SELECT * FROM temp.dust_databases WHERE '/' || name NOT GLOB '*/" FILE_STORE_PREFIX
                                     "?*" FILE_STORE_SUFFIX "' ORDER BY name";
 
-/* Reads the tables that `parts` asks for into the view. Most tables are optional: an offline member lists no members,
- * and an older host process lacks the newer tables. */
+/* Reads the tables that `parts` asks for into the view. Most tables are optional: an offline member lists no members. */
 static bool read_parts(struct session *s, unsigned parts, struct view *v, char error[HTTP_ERROR_MAX])
 {
     const struct {

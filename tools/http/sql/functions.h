@@ -20,7 +20,7 @@ const char *function_refusal_behind(const char *message, bool may_write);
 int functions_remove_refused(sqlite3 *db, bool may_write);
 
 /* Removes the variants of dust's functions that take any number of arguments and only show the right call. SQLite then
- * refuses a schema with such a call, as it does on a member of a release before 0.7.0. Returns SQLite's code. */
+ * refuses a schema with such a call. Returns SQLite's code. */
 int functions_remove_usage_variants(sqlite3 *db);
 
 #endif
