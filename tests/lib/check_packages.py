@@ -50,8 +50,8 @@ NODE = {"sql", "faults", "run", "changes", "clients", "packages"}
 # The suites that use the old and the current SQLite, outside the short tier.
 STATIC_SQLITE = {"sql", "faults", "run"}
 
-# The suites that upgrade from several earlier releases. A test would build them too, but others would wait for it.
-OLD_RELEASES = {"cluster", "run", "archive", "deploy"}
+# The suites that upgrade from the last release. A test would build it too, but others would wait for it.
+OLD_RELEASES = {"run", "deploy"}
 
 # The suite "packages" runs these again, in tests/packages/test_static.py.
 WITH_STATIC_COMMAND = {"command", "run", "http", "archive"}

@@ -111,7 +111,6 @@ EXPLANATIONS: dict[str, Callable[..., bool]] = {
     # Debian and conda-forge have no such Python, and the test has just searched the machine for one.
     r"^this machine has no Python without enable_load_extension": lambda build: True,
 
-    r"needs libraft ([\d.]+)$": lambda build, version: not _raft_is(version),
     r"^every other test uses cowsql's raft": lambda build: _raft_is("0.22"),
     r"^cannot fetch cowsql's raft|tools/dev/fetch-cowsql failed": lambda build: not _is_debian_12(),
 

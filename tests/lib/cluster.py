@@ -149,7 +149,7 @@ USER_KEY = "%s/user-key-%d" % (CONFIG_DIR, os.geteuid())  # of the members that 
 
 def is_old_release(path):
     """Is this a file of an earlier release (old_release.py)? Its members have to be given the key that ours find by themselves."""
-    return any(folder in str(path) for folder in ("/build/old-release/", os.environ.get("DUST_OLD_BUILD")) if folder)
+    return "/build/old-release/" in str(path)
 
 
 def child_env(extra=None):

@@ -1,6 +1,6 @@
-"""The builds of earlier releases, made from this repository's history, for tests of upgrades.
+"""The builds of the last two releases, made from this repository's history, for tests of upgrades.
 
-Each is built once, in build/old-release/VERSION/. DUST_OLD_BUILD names an existing build directory of version 0.1.0.
+Each is built once, in build/old-release/VERSION/. For the data that any release has stored, see stored.py.
 """
 import contextlib
 import fcntl
@@ -12,18 +12,14 @@ import pytest
 
 from cluster import ROOT, SLOW
 
-VERSION = "0.1.0"
+LAST = "0.8.0"
 
-# The commit of each release, and what the tests need of it.
+# The commit of each release, and what the tests need of it. Only the test that its members are refused needs the one
+# before the last.
 RELEASES = {
-    "0.1.0": ("e7ab658", ["libdust.so"]),
-    "0.2.0": ("ad6900b", ["libdust.so", "libdust-archive.so", "dust"]),
-    "0.3.0": ("8f740c68", ["libdust.so", "libdust-archive.so", "libdust-run.so", "libdust-retry.so", "dust"]),
-    "0.4.0": ("8a8a5104", ["libdust.so"]),
-    "0.5.0": ("7beb007d", ["libdust.so", "libdust-run.so", "dust"]),
-    "0.6.0": ("4128d238", ["libdust.so", "libdust-data.so", "libdust-retry.so", "dust"]),
-    "0.7.0": ("d7de0583", ["libdust.so", "libdust-data.so", "libdust-retry.so", "dust"]),
-    "0.8.0": ("b6219485", ["libdust.so", "libdust-data.so", "libdust-retry.so", "dust"]),
+    "0.7.0": ("d7de0583", ["libdust.so"]),
+    LAST: ("b6219485", ["libdust.so", "libdust-archive.so", "libdust-data.so", "libdust-retry.so", "libdust-run.so",
+                        "dust"]),
 }
 
 
@@ -35,8 +31,6 @@ def _build(version: str, folder: str) -> None:
     commit, targets = RELEASES[version]
     if shutil.which("git") is None or _run("git", "-C", ROOT, "cat-file", "-e", commit + "^{commit}").returncode != 0:
         pytest.skip(f"the repository's history does not reach back to version {version} ({commit})")
-    if version == "0.1.0" and not _run("pkg-config", "--modversion", "raft").stdout.startswith(b"0.15."):
-        pytest.skip(f"version {version} needs libraft 0.15")
     shutil.rmtree(folder, ignore_errors=True)
     os.makedirs(folder)
     build = os.path.join(folder, "build")
@@ -60,14 +54,6 @@ def built(version: str, name: str) -> str:
     return os.path.join(folder, "build", name)
 
 
-def library() -> str:
-    """The path of version 0.1.0's libdust.so."""
-    if os.environ.get("DUST_OLD_BUILD"):
-        return os.path.join(os.path.abspath(os.environ["DUST_OLD_BUILD"]), "libdust.so")
-    return built(VERSION, "libdust.so")
-
-
 if __name__ == "__main__":
-    for release, (_, files) in RELEASES.items():
-        with contextlib.suppress(pytest.skip.Exception):  # its tests say why
-            built(release, files[0])
+    with contextlib.suppress(pytest.skip.Exception):  # its tests say why
+        built(LAST, "dust")

@@ -138,7 +138,7 @@ def test_the_last_lines_name_every_skip_and_only_an_explained_one_passes(tmp_pat
     status, lines = Project(tmp_path, """
 def test_runs(): pass
 def test_browser(): pytest.skip("chromium and chromedriver are not on PATH")
-@pytest.mark.skipif(True, reason="version 0.1.0 needs libraft 0.1")
+@pytest.mark.skipif(True, reason="the history does not reach back to version 0.0.1 (0000000)")
 def test_true_reason(): pass
 def test_false_reason(): pytest.skip("a sanitizer needs the address space")
 @pytest.mark.xfail(reason="a known bug")
@@ -149,7 +149,7 @@ def test_expected(): assert False
         f"FAILED: test_browser: {should}: chromium and chromedriver are not on PATH",
         f"FAILED: test_expected: {should}: a known bug",
         f"FAILED: test_false_reason: {should}: a sanitizer needs the address space",
-        "SKIPPED: test_true_reason: version 0.1.0 needs libraft 0.1",
+        "SKIPPED: test_true_reason: the history does not reach back to version 0.0.1 (0000000)",
         "1 passed, 3 failed, 1 skipped"])
 
 

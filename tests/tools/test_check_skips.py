@@ -64,12 +64,6 @@ def test_namespaces_are_tried_and_a_missing_program_is_no_refusal(tmp_path, monk
     assert check_skips.is_explained("normal", reason) == explained
 
 
-def test_the_version_of_libraft_is_looked_up():
-    version = subprocess.check_output(["pkg-config", "--modversion", "raft"], text=True).rpartition(".")[0]
-    assert not check_skips.is_explained("normal", f"version 0.1.0 needs libraft {version}")
-    assert check_skips.is_explained("normal", "version 0.1.0 needs libraft 0.1")
-
-
 @pytest.mark.parametrize("reason", [
     "promtool is missing", "libsqlite3-mod-spatialite is not installed", "npm is not installed",
     "micromamba could not install nodejs: timeout", "built with -Dbench=false", check_skips.BUILD_DOES_NOT_RUN,
