@@ -29,6 +29,7 @@ dustvfs_sources = files(
   'util/pack_files.c',
   'util/tree.c',
   'util/typed.c',
+  'util/url.c',
   'util/wait_scope.c',
   'util/wakeup.c',
   'util/wildcard.c',

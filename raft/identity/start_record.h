@@ -1,5 +1,5 @@
 /* start_record - how a `dust serve` or a `dust run` was started on a member. The doctor compares the records of all members, and
- * makes its commands from them. Nothing else depends on them.
+ * makes its commands from them. Other commands learn from them which directories are replicated (tools/file_replication/overlap.h).
  *
  * A record is one byte with the number of its fields, and then each field as text with a NUL. A later release may add fields.
  * Each has a file in the data directory, which its process keeps locked (tools/dust/own_start.h). Any thread. */

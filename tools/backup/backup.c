@@ -28,6 +28,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
+#include "tools/file_replication/overlap.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
@@ -284,6 +285,7 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     char **cells = NULL;
     sqlite3 *db = NULL;
     int rv, completeness, n = 0;
+    struct err e;
 
     snprintf(dest, sizeof dest, "%s", given);
 
@@ -294,9 +296,8 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     if (access(dest, F_OK) == 0) {
         return complain(EXIT_FAILED, "%s already exists and will not be overwritten. Choose another name", dest);
     }
-    if (directory_member_above(dest, first)) {
-        return complain(EXIT_FAILED,
-            "%s is below a member's directory, where the copies would be imported. Choose a place outside it", dest);
+    if (overlap_check_backup(first_database_named(dir, first), dest, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
     }
     rv = open_current(r, dir, &db);
     completeness = rv == EXIT_OK ? behind_log_warn(db, dir) : EXIT_OK; /* the list may lack a database */

@@ -1,7 +1,7 @@
 /* The last upload is made once, by the main thread or by the thread that is about to end the process (stop.h).
  *
  *   not started ──▶ running ──a stop──▶ uploading the rest ──complete, left to another member, or out of time──▶ ended
- *                      └──the member has left, or the keys change──▶ abandoned, or running again
+ *                      └──the member has left, the keys change, or a target gets replicated──▶ abandoned, or running again
  *
  * Invariants
  *   - `archiver` is changed, and the last upload is made, only with the mutex.
@@ -19,6 +19,7 @@
 #include <sys/stat.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_history.h"
 #include "tools/dust/archive_library.h"
@@ -34,6 +35,7 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "tools/file_replication/overlap.h"
 #include "vfs/util/clock.h"
 
 #define LAST_UPLOAD_MIN_MS 2000U /* however long other things have taken since the signal */
@@ -76,13 +78,32 @@ static bool is_lasting_file(const char *path)
            strstr(path, "/dev/fd/") != path && strstr(path, "/proc/") != path;
 }
 
+/* Refuses a target that overlaps with a directory of the member's replicated files. A service may be about to replace
+ * a stopped `dust run`, so that counts only for `dust archive`. */
+static int check_overlaps(const char *path, struct err *e)
+{
+    bool counts_stopped = request->command->id == COMMAND_ARCHIVE;
+    char first[REAL_PATH_SIZE];
+    int rv = DUST_OK;
+
+    first_database_named(path, first);
+    for (unsigned i = 0; i < settings->archiver.n_urls && rv == DUST_OK; i++) {
+        rv = overlap_check_archive(first, settings->archiver.urls[i], counts_stopped, e);
+    }
+    return rv;
+}
+
 int archiving_prepare(const char *path, void (*log)(const char *line))
 {
+    struct err e;
     int rv;
 
     say = log;
     if (module == NULL) {
         return EXIT_OK;
+    }
+    if (check_overlaps(path, &e) != DUST_OK) {
+        return complain(EXIT_USAGE, "%s", e.text);
     }
     settings->archiver.log = log;
     settings->archiver.key_path = is_lasting_file(settings->key_path) ? settings->key_path : NULL;
@@ -167,11 +188,25 @@ static int start_archiver(const char *path, struct err *e)
     if (!settings->once) {
         stop_save_with(make_last_upload);
     }
+    rv = check_overlaps(path, e);
+    if (rv != DUST_OK) {
+        return rv;
+    }
     known_archives_note(&settings->archiver, settings->key_path, !settings->once);
     pthread_mutex_lock(&mutex);
     rv = module->start(&settings->archiver, &archiver, e);
     pthread_mutex_unlock(&mutex);
     return rv;
+}
+
+static void stop_archiver(void)
+{
+    pthread_mutex_lock(&mutex);
+    if (archiver != NULL) {
+        module->stop(archiver);
+    }
+    archiver = NULL;
+    pthread_mutex_unlock(&mutex);
 }
 
 static void log_error(const char *what, const struct err *e)
@@ -194,6 +229,11 @@ int archiving_tick(const char *path)
         log_error("stopping", &e);
         return EXIT_FAILED;
     }
+
+    /* A `dust run` that has started since may replicate a target. The attempt to start again logs that. */
+    if (archiver != NULL && check_overlaps(path, &e) != DUST_OK) {
+        stop_archiver();
+    }
     if (module == NULL || archiver != NULL) {
         return EXIT_OK;
     }
@@ -205,16 +245,6 @@ int archiving_tick(const char *path)
         log_error("cannot archive yet", &e);
     }
     return EXIT_OK;
-}
-
-static void stop_archiver(void)
-{
-    pthread_mutex_lock(&mutex);
-    if (archiver != NULL) {
-        module->stop(archiver);
-    }
-    archiver = NULL;
-    pthread_mutex_unlock(&mutex);
 }
 
 void archiving_abandon(void)

@@ -13,7 +13,7 @@ int archiving_configure(const struct request *r);
 bool archiving_is_on(void);
 bool archiving_restores(void); /* with --restore-if-empty */
 
-/* Before the member is opened: arranges for --restore-if-empty. */
+/* Before the member is opened: refuses a target among the replicated files, and arranges for --restore-if-empty. */
 int archiving_prepare(const char *path, void (*log)(const char *line));
 
 /* Call it about once a second while the member is open. It starts the archiver if that is not running yet, and logs why

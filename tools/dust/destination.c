@@ -18,12 +18,12 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
+#include "vfs/util/url.h"
 
 #define ACCESS_REFER (1U << 13) /* older headers lack it */
 #define CREATIONS                                                                                                      \
     (LANDLOCK_ACCESS_FS_MAKE_REG | LANDLOCK_ACCESS_FS_MAKE_DIR | LANDLOCK_ACCESS_FS_MAKE_SYM |                         \
         LANDLOCK_ACCESS_FS_MAKE_SOCK | LANDLOCK_ACCESS_FS_REMOVE_FILE | LANDLOCK_ACCESS_FS_REMOVE_DIR | ACCESS_REFER)
-#define LOCAL_ARCHIVE "file://"
 
 static bool is_held;
 
@@ -167,8 +167,11 @@ int destinations_secure(struct request *r)
         rv = destination_check_new_member(r->args[0]);
     }
     for (unsigned i = 0; rv == EXIT_OK && command_is_among(r->command, "serve run archive") && i < r->n_urls; i++) {
-        rv =
-            has_prefix(r->urls[i], LOCAL_ARCHIVE) ? directory_check_links(r->urls[i] + strlen(LOCAL_ARCHIVE)) : EXIT_OK;
+        char path[PATH_MAX];
+
+        if (url_local_path(r->urls[i], path, sizeof path)) {
+            rv = directory_check_links(path);
+        }
     }
     return rv;
 }

@@ -7,5 +7,5 @@ sync_decision_sources = files(
 )
 sync_sources = sync_decision_sources + files(
   'blind_spots.c', 'compaction.c', 'creation.c', 'deletions.c', 'excluded_path.c', 'export.c', 'flush.c', 'holder.c', 'last_write_out.c',
-  'reporting.c', 'sync.c', 'saved_path.c', 'superseded.c', 'waiters.c',
+  'overlap.c', 'reporting.c', 'sync.c', 'saved_path.c', 'superseded.c', 'waiters.c',
 )

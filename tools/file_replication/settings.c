@@ -231,10 +231,10 @@ int sync_check_links(const char *path, struct err *e)
     return DUST_OK;
 }
 
-/* Checks that a directory can be replicated, and does not overlap with those that are given already. */
+/* Checks that a directory can be replicated, and that the settings have room for it. */
 static int check_directory(const struct sync_settings *settings, const char *path, struct err *e)
 {
-    char name[PATH_MAX], other[PATH_MAX];
+    char name[PATH_MAX];
     struct stat st;
     unsigned n = 0;
 
@@ -247,11 +247,8 @@ static int check_directory(const struct sync_settings *settings, const char *pat
             "--files. Otherwise, move the directory to a local disk",
             path);
     }
-    for (const char *rest = settings->names; list_next(&rest, name); n++) {
-        sync_directory_path(settings, name, other);
-        if (path_below(other, path) != NULL || path_below(path, other) != NULL) {
-            return err_set(e, DUST_MISUSE, "--files has both %s and %s. Give only the outer one, once", other, path);
-        }
+    for (const char *rest = settings->names; list_next(&rest, name);) {
+        n++;
     }
     if (n == SYNC_DIRECTORIES_MAX) {
         return err_set(e, DUST_TOOBIG, "--files takes at most %u directories. Give one that holds several", n);

@@ -19,6 +19,7 @@
 #include "tools/dust/flag_table.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/saved_owners.h"
+#include "tools/file_replication/overlap.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/paused_directory.h"
 #include "tools/pause/reopen.h"
@@ -148,7 +149,10 @@ static int copy_directory(const char *directory, const char *given)
     }
     snprintf(dest, sizeof dest, "%.*s", length, given);
     snprintf(c.to, sizeof c.to, "%s.partial", dest);
-    if (access(dest, F_OK) == 0 || directory_member_above(dest, first) || mkdir(c.to, S_IRWXU) != 0) {
+    if (overlap_check_backup(first_database_named(directory, first), dest, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "%s", e.text);
+    }
+    if (access(dest, F_OK) == 0 || mkdir(c.to, S_IRWXU) != 0) {
         return complain(EXIT_FAILED, "cannot create %s. Choose a new name outside the member's directory", dest);
     }
     if (tree_walk(directory, UINT_MAX, copy_entry, &c) || !copy_other_directories(&c, directory)) {

@@ -2,7 +2,6 @@
 
 #include <stdio.h>
 #include <stdlib.h>
-#include <strings.h>
 
 #include "raft/identity/user_key.h"
 #include "tools/common/complain.h"
@@ -11,9 +10,9 @@
 #include "tools/common/shell_word.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/flags.h"
+#include "tools/file_replication/overlap.h"
 #include "vfs/util/data_scope.h"
-
-#define LOCAL_ARCHIVE "file://"
+#include "vfs/util/url.h"
 
 /* Refuses flags of --files that would have no effect. Their variables are not refused, because they may be meant for
  * another `dust run` in the same container. */
@@ -40,7 +39,7 @@ static int check_flags(const struct request *r)
 static void add_local_paths(struct sync_settings *settings, const struct plan *host)
 {
     const struct request *r = host->request;
-    char user_key[PATH_MAX];
+    char user_key[PATH_MAX], archive[PATH_MAX];
     const char *const paths[] = {r->keyfile, user_key_path(user_key) ? user_key : NULL, flags_given(r, "--archive-key"),
         getenv("DUST_ARCHIVE_KEY"), host->http.auth, host->http.cert, host->http.key};
 
@@ -48,8 +47,8 @@ static void add_local_paths(struct sync_settings *settings, const struct plan *h
         sync_settings_add_local_path(settings, paths[i]);
     }
     for (unsigned i = 0; i < r->n_urls; i++) {
-        if (strncasecmp(r->urls[i], LOCAL_ARCHIVE, strlen(LOCAL_ARCHIVE)) == 0) {
-            sync_settings_add_local_path(settings, r->urls[i] + strlen(LOCAL_ARCHIVE));
+        if (url_local_path(r->urls[i], archive, sizeof archive)) {
+            sync_settings_add_local_path(settings, archive);
         }
     }
 }
@@ -72,8 +71,16 @@ static int add_directories(struct sync_settings *settings, const struct request 
     char path[PATH_MAX];
 
     for (unsigned i = 0; i < r->files.n && rv == DUST_OK; i++) {
+        bool is_resolved = sync_resolve_path(r->files.items[i], path);
+
         /* Skip what --data covers already, because a container's DUST_FILES may still name it. */
-        if (r->data == NULL || !sync_resolve_path(r->files.items[i], path) || path_below(r->data, path) == NULL) {
+        if (is_resolved && r->data != NULL && path_below(r->data, path) != NULL) {
+            continue;
+        }
+        if (is_resolved) {
+            rv = overlap_check_directory(settings, path, e);
+        }
+        if (rv == DUST_OK) {
             rv = sync_settings_add_directory(settings, r->files.items[i], e);
         }
     }
@@ -115,10 +122,13 @@ int file_settings_make(struct launch_plan *plan)
     name_member(&settings, plan->member);
     settings.is_ahead = getenv(AHEAD_VARIABLE) != NULL;
 
-    /* A failure here or in the loop is kept in `e`, and reported at the end. */
+    /* A failure here or in the loops is kept in `e`, and reported at the end. */
     add_directories(&settings, r, &e);
     for (unsigned i = 0; settings.names[0] != '\0' && i < r->files_exclude.n && e.code == DUST_OK; i++) {
         sync_settings_add_exclusion(&settings, r->files_exclude.items[i], &e);
+    }
+    for (unsigned i = 0; i < r->n_urls && e.code == DUST_OK; i++) {
+        overlap_check_own_archive(&settings, r->urls[i], &e);
     }
     add_local_paths(&settings, &plan->host);
     plan->files = &settings;

@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "tools/archive/target/target.h"
+#include "vfs/util/url.h"
 
 #define NAME_CHARACTERS "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-_"
 

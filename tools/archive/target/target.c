@@ -1,6 +1,5 @@
 #include "tools/archive/target/target.h"
 
-#include <ctype.h>
 #include <poll.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -15,29 +14,6 @@
 #define PAUSE_SLICE_MS 50u
 #define WARN_AFTER_MS 1000u
 #define WARN_AGAIN_MS 60000u
-
-/* Undoes the percent-encoding of a part of a URL. */
-bool url_decode(const char *text, size_t len, char *out, size_t size)
-{
-    size_t n = 0;
-
-    for (size_t i = 0; i < len; i++, n++) {
-        char c = text[i];
-
-        if (c == '%' && len - i > 2 && isxdigit((unsigned char)text[i + 1]) && isxdigit((unsigned char)text[i + 2])) {
-            const char hex[] = {text[i + 1], text[i + 2], '\0'};
-
-            c = (char)strtol(hex, NULL, 16);
-            i += 2;
-        }
-        if (c == '\0' || n + 1 >= size) {
-            return false;
-        }
-        out[n] = c;
-    }
-    out[n] = '\0';
-    return true;
-}
 
 /* Opens a directory or an S3 bucket, as the URL's scheme says. */
 int target_open(

@@ -86,7 +86,4 @@ static inline bool target_is_cancelled(const struct target *t)
     return t->cancelled != NULL && atomic_load(t->cancelled);
 }
 
-/* Copies `len` bytes of a URL, and decodes each %XX. Returns false if they do not fit, or include a NUL. */
-bool url_decode(const char *text, size_t len, char *out, size_t size);
-
 #endif

@@ -15,6 +15,7 @@
 #include "tools/archive/util/new_file.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/text_match.h"
+#include "vfs/util/url.h"
 
 #define ROOT_MAX 1024
 
@@ -341,16 +342,12 @@ static void close_directory(struct target *t)
 int target_open_directory(const char *url, struct target **out, struct err *e)
 {
     static const struct target_methods methods = {create, get, put, remove_object, list, close_directory};
-    const char *path = url + strlen("file://");
-    struct directory *d;
+    struct directory *d = calloc(1, sizeof *d);
 
-    /* file://localhost/PATH means the same as file:///PATH. */
-    path += strncasecmp(path, "localhost/", strlen("localhost/")) == 0 ? strlen("localhost") : 0;
-    d = calloc(1, sizeof *d);
     if (d == NULL) {
         return out_of_memory(e);
     }
-    if (path[0] != '/' || !url_decode(path, strlen(path), d->root, sizeof d->root)) {
+    if (!url_local_path(url, d->root, sizeof d->root)) {
         free(d);
         return err_set(e, DUST_MISUSE,
             "%s does not name a directory by its full path. Write three slashes, as in file:///var/backups/app", url);
