@@ -7,7 +7,6 @@
 #include "ext/member/opener.h"
 #include "ext/util/version.h"
 #include "tools/backup/archive_source.h"
-#include "tools/backup/restore_variables.h"
 #include "tools/backup/subcommands.h"
 #include "tools/common/complain.h"
 #include "tools/database_file/helper.h"
@@ -87,9 +86,6 @@ static int read_request(struct request *r, int argc, char **argv)
 {
     int rv = flags_read_command_line(r, argc, argv);
 
-    if (rv == EXIT_OK && r->command->id == COMMAND_RESTORE) {
-        rv = restore_variables_choose(r);
-    }
     if (rv == EXIT_OK && r->command->id == COMMAND_RUN) {
         rv = data_directory_apply(r);
     }

@@ -187,16 +187,21 @@ static void choose_first(struct opening *op, const char *name)
     snprintf(op->first, PATH_SIZE, "%.*s/%s", len, root != NULL ? root : op->name, name);
 }
 
+/* Removes the empty file that a refused join has left. */
+static void remove_if_empty(const char *path)
+{
+    struct stat st;
+
+    if (lstat(path, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
+        unlink(path);
+    }
+}
+
 /* Replaces a directory member's own file by a link to the cluster's first database. Returns DUST_MOVED on success,
  * because the caller has to open the path again. */
 static int link_to_first(struct opening *op, const char *name, struct err *e)
 {
-    struct stat st;
-
-    /* The refused join may have left an empty file. */
-    if (lstat(op->name, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
-        unlink(op->name);
-    }
+    remove_if_empty(op->name);
     if (symlink(name, op->name) != 0 && errno != EEXIST) {
         return err_sys(e, errno, "cannot create the link %s", op->name);
     }
@@ -216,6 +221,13 @@ int add_on_open_follow_redirect(struct opening *op, struct err *e)
 
     memcpy(name, op->first_name, sizeof name);
     choose_first(op, name);
+    rv = environment_check_first(op->first, &op->o, e);
+    if (rv != DUST_OK && is_directory_member(op->name)) {
+        remove_if_empty(op->name);
+    }
+    if (rv != DUST_OK) {
+        return rv;
+    }
     snprintf(dir, PATH_SIZE, "%.*s", (int)(strlen(op->first) - strlen(name) - 1), op->first);
 
     /* The name may include directories that do not exist here yet. */
@@ -240,7 +252,6 @@ int add_on_open_follow_redirect(struct opening *op, struct err *e)
 int add_on_open_join_beside(struct opening *op, struct err *e)
 {
     struct hosted *first;
-    struct stat st;
     int rv;
 
     /* Ask to join with a new, empty file. The leader either accepts it, or names its first database. */
@@ -249,10 +260,8 @@ int add_on_open_join_beside(struct opening *op, struct err *e)
     if (rv == DUST_OK && first != NULL) {
         return add_to(op, first, e);
     }
-
-    /* Remove the empty file that the attempt has left. */
-    if (!registry_is_member_path(op->first) && lstat(op->first, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
-        unlink(op->first);
+    if (!registry_is_member_path(op->first)) {
+        remove_if_empty(op->first);
     }
     if (rv != DUST_REFUSED) {
         return rv;

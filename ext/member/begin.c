@@ -18,7 +18,6 @@
 #include <unistd.h>
 
 #include "ext/member/added_registry.h"
-#include "ext/member/environment.h"
 #include "ext/member/new_cluster.h"
 #include "ext/member/kept.h"
 #include "ext/member/leftover.h"
@@ -545,7 +544,7 @@ int begin_joined(
     opt->standby = o->standby;
     opt->vote_later = o->vote_later;
     opt->must_vote = options_ask_for_vote(o);
-    opt->join_patterns = o->patterns;
+    opt->join_patterns = o->patterns != NULL && o->member == NULL ? "*" : o->patterns; /* environment.h */
     opt->first_name = o->first_name;
     opt->counted_on = &counted_on;
     opt->bootstrap_expect = o->standby ? 0 : o->bootstrap_expect;
@@ -564,8 +563,7 @@ int begin_joined(
     if (rv != DUST_OK) {
         return rv;
     }
-    rv = environment_check_join(lib, path, o, e);
-    rv = rv == DUST_OK ? open_database(db, o, opt->bootstrap_expect != 0, &content, e) : rv;
+    rv = open_database(db, o, opt->bootstrap_expect != 0, &content, e);
     rv = rv == DUST_OK ? check_content(db, &content, opt, e) : rv;
     rv = rv == DUST_OK ? root_load(path, root, e) : rv;
     if (rv != DUST_OK) {

@@ -87,15 +87,6 @@ void departure_note_own_request(void)
     atomic_store(&has_requested, true);
 }
 
-/* Do the variables start a separate cluster for each matching file? Port 0 without a join does. */
-static bool is_cluster_for_each_file(void)
-{
-    const char *bind = getenv("DUST_BIND");
-    const char *port = bind != NULL ? strrchr(bind, ':') : NULL;
-
-    return port != NULL && strtol(port + 1, NULL, 10) == 0 && getenv("DUST_JOIN") == NULL;
-}
-
 /* Did the file at `path` belong to the member with this first database? `patterns` match the path, or are NULL. */
 static bool was_member_of(const char *first, const char *path, const char *patterns)
 {
@@ -110,7 +101,7 @@ static bool was_member_of(const char *first, const char *path, const char *patte
     if (is_directory_member(first)) {
         return strncmp(first, path, dir_len) == 0;
     }
-    return patterns_match(patterns, first) && !is_cluster_for_each_file();
+    return patterns_match(patterns, first) && !patterns_match_one_name_anywhere(patterns);
 }
 
 static const struct departure *find(const struct departures *all, const char *path, const char *patterns)

@@ -14,6 +14,7 @@
 #include "ext/member/registry.h"
 #include "ext/member/stayed_plain.h"
 #include "ext/util/sqlite_api.h"
+#include "raft/identity/database_name.h"
 #include "raft/identity/key.h"
 #include "raft/identity/label.h"
 #include "raft/identity/member.h"
@@ -139,9 +140,8 @@ static int read_variables(const char *list, struct start_options *o, struct err 
         }
     }
 
-    /* If the join comes from the variables and several file names match, the leader has to check the name
-     * (environment.h). */
-    if (o->join != uri_join && !patterns_have_one_name(list)) {
+    /* If the join comes from the variables and several files match, the leader has to check the name (environment.h). */
+    if (o->join != uri_join && (!patterns_have_one_name(list) || strpbrk(list, "*?[") != NULL)) {
         o->patterns = list;
     }
     return rv;
@@ -298,41 +298,27 @@ bool environment_root(const char *path, char out[PATH_SIZE])
     return true;
 }
 
-struct other_search {
-    const char *name;
-    char *other;
-};
-
-static bool is_other(void *ctx, const char *path)
+static bool is_other(void *name, const char *path)
 {
-    const struct other_search *s = ctx;
-
-    snprintf(s->other, PATH_SIZE, "%s", path);
-    return strcmp(patterns_file_name(path), s->name) != 0 && !label_exists(path) && !leftover_is(path);
-}
-
-/* Looks for a member that matches the list and has another name than `path`. */
-static bool find_other(const char *path, const char *list, char other[PATH_SIZE])
-{
-    struct other_search s = {.name = patterns_file_name(path), .other = other};
-    OFF_STACK(char, dir, PATH_SIZE);
-
-    snprintf(dir, PATH_SIZE, "%.*s", (int)(s.name - path), path);
-    return matches_visit_members_in(list, dir, is_other, &s) ||
-           matches_visit_members(list, REACH_EXPANSION, is_other, &s);
+    return strcmp(patterns_file_name(path), name) != 0 && !label_exists(path) && !leftover_is(path);
 }
 
 /* Is DUST_BIND meant for another member that matches the list too? Then it must not move this one. */
 static bool describes_another(const char *list, const char *path, const struct member *self)
 {
-    const char *bind = variable("DUST_BIND");
-    OFF_STACK(char, other, PATH_SIZE);
+    const char *bind = variable("DUST_BIND"), *name = patterns_file_name(path);
+    OFF_STACK(char, dir, PATH_SIZE);
     struct address a;
 
     if (bind != NULL && address_read(bind, &a, NULL) == DUST_OK && strcmp(a.text, self->bind) == 0) {
         return false;
     }
-    return !patterns_have_one_name(list) && find_other(path, list, other);
+    if (patterns_have_one_name(list)) {
+        return false;
+    }
+    snprintf(dir, PATH_SIZE, "%.*s", (int)(name - path), path);
+    return matches_visit_members_in(list, dir, is_other, (void *)name) ||
+           matches_visit_members(list, REACH_EXPANSION, is_other, (void *)name);
 }
 
 /* May the keys in this file replace the member's? A variable that was forgotten after a change of keys must not cut the
@@ -400,35 +386,15 @@ int environment_read_for_member(
     return rv;
 }
 
-/* Any file of the right name joins as the cluster's database, also one that the program uses for something else. */
-static void warn_of_leading_wildcard(struct sqlite_lib *lib, const char *path, const struct start_options *o)
+int environment_check_first(const char *first, const struct start_options *o, struct err *e)
 {
-    static atomic_bool done;
-    const char *list = variable("DUST_DB");
-    bool is_chosen =
-        list != NULL && !options_in_uri(o, "join") && options_given(o, "join") && patterns_match(list, path);
-    bool is_named = &dust_opener != NULL && dust_opener != OPENER_RUN; /* on the command line */
-    struct err doubt;
+    bool is_chosen_by_patterns = o->patterns != NULL && o->member == NULL && !data_scope_is_set();
 
-    if (is_chosen && !is_named && patterns_match_anywhere(list) && !atomic_exchange(&done, true)) {
-        err_set(&doubt, DUST_MISUSE,
-            "a pattern in DUST_DB (--db) begins with *, so dust cannot tell whether %s is the file that is meant to "
-            "join. Begin the pattern with a directory",
-            path);
-        warn_aloud(lib, &doubt);
-    }
-}
-
-int environment_check_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct err *e)
-{
-    OFF_STACK(char, other, PATH_SIZE);
-
-    warn_of_leading_wildcard(lib, path, o);
-    if (o->patterns == NULL || !find_other(path, o->patterns, other)) {
+    if (!is_chosen_by_patterns || is_directory_member(first) || patterns_match(o->patterns, first)) {
         return DUST_OK;
     }
     return err_set(e, DUST_REFUSED,
-        "%s will not join the cluster: DUST_DB also matches the member %s, which is a cluster of its own. Run `dust "
-        "leave` on that, or set DUST_DB so that it does not match",
-        path, other);
+        "DUST_DB does not match the cluster's first database. Name the file that is to be its copy, as in --member %s "
+        "(DUST_MEMBER)",
+        first);
 }

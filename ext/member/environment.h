@@ -4,8 +4,8 @@
  * The others are added to it (raft/identity/owning_member.h).
  *
  * A file must never join as a copy of a database with another name: emptying a test database
- * would empty production. So the patterns go to the leader with the join. If they match its file too, and the names
- * differ, it answers with the name to join with (raft/membership/admit.c). */
+ * would empty production. So a file that a pattern has chosen joins only under the name of the cluster's first database.
+ * Otherwise the leader answers with the name to join with (raft/membership/admit.c). */
 #ifndef DUST_EXT_ENVIRONMENT_H
 #define DUST_EXT_ENVIRONMENT_H
 
@@ -35,8 +35,8 @@ bool environment_root(const char *path, char out[PATH_SIZE]);
 int environment_read_for_member(
     struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e);
 
-/* Returns DUST_REFUSED if o->patterns also match a member of another name, to which `path` has not been added. Warns
- * if a pattern that matches in any directory has chosen the file. */
-int environment_check_join(struct sqlite_lib *lib, const char *path, const struct start_options *o, struct err *e);
+/* `first` is the path here of the first database that a leader has named. Returns DUST_REFUSED if the patterns do not match it,
+ * because the program may then know that database by another name. */
+int environment_check_first(const char *first, const struct start_options *o, struct err *e);
 
 #endif

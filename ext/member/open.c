@@ -168,14 +168,6 @@ static int start(struct opening *op, struct err *e)
     return outcome_of_new_member(op, rv);
 }
 
-/* Should a new directory member leave the join to the program's own open? Members may give their first database
- * different names, and then only the program knows which file is meant. */
-static bool gives_way(const struct opening *op)
-{
-    return is_directory_member(op->name) && op->o.patterns != NULL && getenv(GIVES_WAY_VARIABLE) != NULL &&
-           !patterns_match_name(op->o.patterns, patterns_file_name(op->first_name));
-}
-
 /* Is this a file with content that patterns have chosen? It cannot join itself, but can be added once the member has
  * joined with another. */
 static bool may_join_beside(const struct opening *op)
@@ -190,13 +182,6 @@ static bool may_join_beside(const struct opening *op)
  * has told the name of its first database. */
 static int handle_redirect(struct opening *op, struct err *e)
 {
-    if (gives_way(op)) {
-        return err_set(e, DUST_REFUSED,
-            "the cluster's first database, %s, does not match DUST_DB. So the member joins only when the program opens "
-            "its file",
-            op->first_name);
-    }
-
     /* The caller of a probe wants only the name. */
     if (op->is_probe) {
         return DUST_REFUSED;

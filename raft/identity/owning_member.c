@@ -124,46 +124,63 @@ bool owning_member_by_directory(const char *path, char first[FIRST_PATH_SIZE])
 
 /* ---- the patterns ---- */
 
-enum fit { FIT_NONE, FIT_OTHER, FIT_SHARES, FIT_ADDRESS };
-
 struct census {
     const struct owning_member_settings *settings;
     const char *path; /* the file that is asked about; NULL: all that match */
-    enum fit fit;     /* of `best` */
     unsigned n;       /* different members, up to 2 */
+    bool is_named;    /* `found` has the address of `bind` */
+    bool is_above;    /* the search has reached directories that the patterns do not begin with */
     bool is_pending;
-    char best[FIRST_PATH_SIZE], first[FIRST_PATH_SIZE], dir[FIRST_PATH_SIZE + 8];
-    struct member self;
+    char found[FIRST_PATH_SIZE], first[FIRST_PATH_SIZE];
 };
 
-/* Rates how surely the settings mean this member: it has their address, or it evidently holds several databases, or
- * neither (rule 5 in the header). */
-static enum fit fit_of(struct census *c, const char *first)
+static bool has_address(const char *first, const char *bind)
 {
-    const struct owning_member_settings *s = c->settings;
+    OFF_STACK(struct member, self, 1);
+    OFF_STACK(char, dir, FIRST_PATH_SIZE + 8);
     struct address a;
 
-    snprintf(c->dir, sizeof c->dir, "%s" DATA_SUFFIX, first);
-    if (member_load(c->dir, &c->self, NULL) != DUST_OK) {
-        return FIT_OTHER;
+    if (bind == NULL || address_read(bind, &a, NULL) != DUST_OK) {
+        return false;
     }
-    if (s->bind != NULL && address_read(s->bind, &a, NULL) == DUST_OK && strcmp(a.text, c->self.bind) == 0) {
-        return FIT_ADDRESS;
-    }
-    if (patterns_have_one_name(s->patterns)) { /* members in neighbouring directories may be meant */
-        return s->bind == NULL && root_is_fixed(first) ? FIT_SHARES : FIT_OTHER;
-    }
-    return root_is_fixed(first) || (s->joins && !member_is_alone(&c->self)) ? FIT_SHARES : FIT_OTHER;
+    snprintf(dir, FIRST_PATH_SIZE + 8, "%s" DATA_SUFFIX, first);
+    return member_load(dir, self, NULL) == DUST_OK && strcmp(a.text, self->bind) == 0;
 }
 
-/* Counts the member of one matching database, and keeps the one that fits best. A match_fn. It stops when no better
- * member can follow. */
+/* Do the settings describe a member other than this one? Port 0 stands for any port, unless it comes with a join. */
+static bool asks_for_another(const struct owning_member_settings *s, const char *first)
+{
+    struct address a;
+
+    if (s->bind == NULL || has_address(first, s->bind)) {
+        return false;
+    }
+    return s->joins || address_read(s->bind, &a, NULL) != DUST_OK || a.port != 0;
+}
+
+/* Applies rule 4 of the header. `root` is the directory that holds all that the patterns match. */
+static bool by_directory(
+    const char *path, const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])
+{
+    OFF_STACK(char, outside, FIRST_PATH_SIZE);
+    bool is_above;
+
+    if (!owning_member_by_directory(path, first)) {
+        return false;
+    }
+    is_above = owning_member_by_directory(root, outside) && strcmp(outside, first) == 0;
+    if (is_above && root[1] != '\0' && asks_for_another(s, first)) {
+        first[0] = '\0';
+    }
+    return first[0] != '\0';
+}
+
+/* Counts the member of one matching database. A match_fn, which stops at the member that `bind` names. */
 static bool count(void *ctx, const char *database)
 {
     struct census *c = ctx;
     const struct owning_member_settings *s = c->settings;
     enum completion completion = MEMBER_COMPLETE;
-    enum fit fit;
 
     if ((c->path != NULL && strcmp(database, c->path) == 0) || !patterns_match(s->patterns, database)) {
         return false;
@@ -173,20 +190,23 @@ static bool count(void *ctx, const char *database)
     if (!label_exists(database) || owning_member_by_label(database, c->first, NULL) != DUST_OK) {
         set_first(c->first, database, directory_length(database), patterns_file_name(database));
     }
+    if (strcmp(c->first, c->found) == 0) {
+        return false;
+    }
     if (s->completion_of != NULL) {
         completion = s->completion_of(c->first);
     }
     c->is_pending = c->is_pending || completion == MEMBER_BEING_CREATED;
-    if (completion != MEMBER_COMPLETE || strcmp(c->first, c->best) == 0 || !member_has_data_directory(c->first)) {
+    if (completion != MEMBER_COMPLETE || !member_has_data_directory(c->first)) {
+        return false;
+    }
+    if (c->is_above && asks_for_another(s, c->first)) {
         return false;
     }
     c->n = c->n == 0 ? 1 : 2;
-    fit = fit_of(c, c->first);
-    if (fit > c->fit) {
-        c->fit = fit;
-        memcpy(c->best, c->first, FIRST_PATH_SIZE);
-    }
-    return c->fit >= (s->bind != NULL ? FIT_ADDRESS : FIT_SHARES);
+    c->is_named = has_address(c->first, s->bind);
+    memcpy(c->found, c->first, FIRST_PATH_SIZE);
+    return c->is_named;
 }
 
 /* Looks for members that match the patterns, the nearest places first. */
@@ -203,6 +223,7 @@ static void count_around_file(struct census *c)
     }
 
     /* A wildcard also matches '/', so the member may be in a directory above the file. */
+    c->is_above = patterns_match_anywhere(s->patterns);
     for (unsigned depth = 1; depth < DATABASE_DEPTH_MAX && dir[0] != '\0'; depth++) {
         dir[directory_length(dir)] = '\0';
         if (matches_visit_members_in(s->patterns, dir, count, c)) {
@@ -211,39 +232,64 @@ static void count_around_file(struct census *c)
     }
 }
 
-/* Such as `*` followed by `/app.db`: the same name in any directory, where each file is a cluster of its own. */
-static bool means_neighbours(const char *patterns)
+/* Applies rule 6 of the header. A pattern that matches anywhere gives a new member no directory, and could let any
+ * other file of the right name join. */
+static int check_new_member(const char *path, const struct owning_member_settings *s, struct err *e)
 {
-    return patterns_match_anywhere(patterns) && patterns_have_one_name(patterns);
+    OFF_STACK(char, dir, PATH_SIZE);
+    OFF_STACK(char, line, PATH_SIZE);
+
+    if (s->bind == NULL || !patterns_match_anywhere(s->patterns)) {
+        return DUST_OK;
+    }
+    if (patterns_have_one_name(s->patterns) && !s->joins) {
+        return DUST_OK;
+    }
+    snprintf(dir, PATH_SIZE, "%.*s", (int)directory_length(path), path);
+    patterns_begin_with(s->patterns, dir, line, PATH_SIZE);
+    return err_set(e, DUST_EXISTS,
+        "a new member needs a pattern that begins with a directory. Use DUST_DB='%s', or give that to --db", line);
 }
 
-/* Applies rule 5 of the header: looks for a member among the other files that the patterns match. `first` is left as it
- * is if there is none. */
+/* Applies rules 5 and 6 of the header. `first` is left as it is if the file has no member. */
 static int by_patterns(
     const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
-    bool needs_member = s->bind == NULL && !means_neighbours(s->patterns);
     OFF_STACK(struct census, c, 1);
 
     c->settings = s;
     c->path = path;
-    count_around_file(c);
-
-    /* Without `bind` the file cannot become a member itself, so an only member gets it whatever its fit. */
-    if (c->fit >= FIT_SHARES || (needs_member && c->n == 1)) {
-        memcpy(first, c->best, FIRST_PATH_SIZE);
+    if (!patterns_match_one_name_anywhere(s->patterns)) {
+        count_around_file(c);
+    }
+    if (c->is_named || c->n == 1) {
+        memcpy(first, c->found, FIRST_PATH_SIZE);
         return DUST_OK;
     }
-    if (c->is_pending && !patterns_have_one_name(s->patterns)) {
+    if (c->is_pending) {
         return err_set(e, DUST_BUSY, "another process is starting the member that %s belongs to; try again", path);
     }
-    if (needs_member && c->n > 1) {
+    if (c->n > 1) {
         return err_set(e, DUST_EXISTS,
-            "%s matches DUST_DB, as do members of several clusters. Name the one that is to hold it in DUST_MEMBER, or "
-            "give it an address in DUST_BIND",
+            "%s matches DUST_DB, as do members of several clusters. Name the one that is to hold it in DUST_MEMBER. "
+            "For "
+            "a cluster of its own, set DUST_DB to this file alone",
             path);
     }
-    return DUST_OK;
+    return check_new_member(path, s, e);
+}
+
+/* Applies rules 4 to 6 of the header, to a file that the patterns match if there are any. */
+static int by_place(
+    const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
+{
+    OFF_STACK(char, root, PATH_SIZE);
+
+    if (s->patterns == NULL) {
+        return owning_member_by_directory(path, first) ? DUST_OK : DUST_NOTFOUND;
+    }
+    patterns_root(s->patterns, path, root);
+    return by_directory(path, root, s, first) ? DUST_OK : by_patterns(path, s, first, e);
 }
 
 static bool by_moved_label(const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])
@@ -282,10 +328,10 @@ int owning_member_of_file(
     } else if (s->has_own_address || is_directory_member(path) ||
                (s->patterns != NULL && !patterns_match(s->patterns, path))) {
         return rv == DUST_CORRUPT ? rv : DUST_OK;
-    } else if (owning_member_by_directory(path, first)) {
-        rv = DUST_OK;
-    } else if (s->patterns != NULL) {
-        rv = by_patterns(path, s, first, e);
+    } else {
+        int by_others = by_place(path, s, first, e);
+
+        rv = by_others != DUST_NOTFOUND ? by_others : rv;
     }
 
     /* A first database is not added to itself. */
@@ -305,17 +351,14 @@ unsigned owning_member_of_patterns(
 
     c->settings = s;
     set_first(inside, root, root[1] != '\0' ? strlen(root) : 0, DIRECTORY_MEMBER);
-    if (owning_member_by_directory(inside, first) &&
-        (member_has_data_directory(inside) || s->bind == NULL || fit_of(c, first) == FIT_ADDRESS)) {
+    if (by_directory(inside, root, s, first)) {
         return 1;
     }
-    first[0] = '\0';
     matches_visit_members(s->patterns, REACH_NEAR, count, c);
 
     /* An only member counts even if it does not have the given address, because it may be moving. */
-    if (c->fit >= (s->bind != NULL ? FIT_ADDRESS : FIT_SHARES) ||
-        (c->n == 1 && (s->bind != NULL || !means_neighbours(s->patterns)))) {
-        memcpy(first, c->best, FIRST_PATH_SIZE);
+    if (c->is_named || c->n == 1) {
+        memcpy(first, c->found, FIRST_PATH_SIZE);
     }
     return c->n;
 }

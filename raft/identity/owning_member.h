@@ -5,9 +5,12 @@
  *   2. The option `member` does.
  *   3. The file has an address of its own, or there are patterns and they do not match it: none.
  *   4. A directory above it has DIRECTORY_MEMBER, which belongs to that directory's owner, to this user or to root.
- *   5. The patterns match a member already, and the settings cannot mean a cluster for each file. That is so if `bind` is
- *      that member's address; or the member has added databases; or there is a `join` and the member is not alone; or there
- *      is no `bind` and no other member.
+ *   5. The patterns match a database of a member, which then owns all matches. Of several, `bind` has to name one.
+ *   6. None, so `bind` makes the file a new member. That is refused if a pattern begins with '*', unless the patterns have one
+ *      file name and there is nothing to join.
+ *
+ * A member above the directory that the patterns begin with, or above the file if they match anywhere, is passed over if the settings
+ * ask for another member.
  *
  * Invariant: without `bind`, a matching file is never left plain beside a member. If several could be meant, that is an error.
  *
@@ -22,9 +25,6 @@
 /* Each `first` gets the path of a member's first database, with two NULs at its end; or "" for none. */
 #define FIRST_PATH_SIZE (PATH_SIZE + 2)
 
-/* With this variable, a new directory member joins only a cluster whose first database the patterns match. */
-#define GIVES_WAY_VARIABLE "LIBDUST_RUN_GIVES_WAY"
-
 enum completion { MEMBER_COMPLETE, MEMBER_LEFTOVER, MEMBER_BEING_CREATED };
 
 /* Each pointer may be NULL. */
@@ -37,12 +37,12 @@ struct owning_member_settings {
 };
 
 /* The member may not exist yet, and is none if `path` is its first database. DUST_BUSY: another process is creating a member
- * that the file may belong to. DUST_EXISTS: several could be meant. */
+ * that the file may belong to. DUST_EXISTS: several could be meant, or rule 6 refuses. */
 int owning_member_of_file(
     const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e);
 
 /* The member that exists for all matching files, before any is opened: that of rule 4 for the directory `root`, or of rule 5.
- * An only member counts at any address, because it may be moving. Returns the number of members that it has seen, up to 2. */
+ * Returns the number of members that it has seen, up to 2. */
 unsigned owning_member_of_patterns(
     const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE]);
 

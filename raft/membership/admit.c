@@ -32,8 +32,7 @@
 #include "raft/core/rights_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
-#include "raft/identity/label.h"
-#include "raft/identity/owning_member.h"
+#include "raft/identity/database_name.h"
 #include "raft/identity/root.h"
 #include "raft/membership/change.h"
 #include "raft/membership/join.h"
@@ -41,8 +40,8 @@
 #include "raft/membership/versions.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/patterns.h"
+#include "vfs/util/text_match.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
 #define HOPS_MAX 3         /* times that a request is passed on towards the leader */
@@ -345,21 +344,21 @@ static void leader_join(struct node *n, struct requester *a, const struct join_r
 
 /* The texts of join_request.names, each "" if it is missing. */
 struct joiner_names {
-    const char *file, *patterns, *below_root, *path;
+    const char *file, *patterns, *below_root;
 };
 
 /* Splits the request's list of names, each of which ends with a NUL. A list that lacks the last NUL counts as empty. */
 static struct joiner_names names_of(const struct join_request *request)
 {
-    const char *texts[4] = {"", "", "", ""}, *at = (const char *)request->names;
+    const char *texts[3] = {"", "", ""}, *at = (const char *)request->names;
     size_t left = request->names_len != 0 && at[request->names_len - 1] == '\0' ? request->names_len : 0;
 
-    for (unsigned i = 0; i < 4 && left != 0; i++) {
+    for (unsigned i = 0; i < 3 && left != 0; i++) {
         texts[i] = at;
         left -= strlen(at) + 1;
         at += strlen(at) + 1;
     }
-    return (struct joiner_names){texts[0], texts[1], texts[2], texts[3]};
+    return (struct joiner_names){texts[0], texts[1], texts[2]};
 }
 
 /* Do the patterns that chose the joining file also match the different name of the leader's? */
@@ -368,60 +367,16 @@ static bool is_chosen_beside(const struct joiner_names *names, const char *own)
     return strcmp(names->file, own) != 0 && patterns_match_name(names->patterns, own);
 }
 
-/* Is the joining file below this directory of the leader's own machine? Members that are tried out there, as in m1/app.db
- * and m2/app.db, cannot have the same name. The process has created its data directory before it asks. */
-static bool is_neighbour(const struct requester *a, const struct joiner_names *names, const char *dir, size_t dir_len)
+/* Has a pattern for several directories chosen the file of another one than the leader's, as with tenants? */
+static bool is_other_tenant(const struct joiner_names *names, const char *own_path)
 {
-    char path[PATH_SIZE];
-    struct member found;
+    const char *name = names->below_root;
+    size_t name_len = strlen(name), own_len = strlen(own_path);
 
-    if (database_name_check(names->below_root, strlen(names->below_root), NULL) != DUST_OK ||
-        snprintf(path, sizeof path, "%.*s/%s", (int)dir_len, dir, names->below_root) >= (int)sizeof path ||
-        !member_has_data_directory(path) || label_exists(path)) {
+    if (strchr(name, '/') == NULL) {
         return false;
     }
-    return member_load(DATA_DIR(path), &found, NULL) != DUST_OK || strcmp(found.address, a->address) == 0;
-}
-
-/* The end of `path` with as many components as `name` and one more, from its slash on. NULL: it is shorter. */
-static const char *tail_with_parent(const char *path, const char *name)
-{
-    const char *at = strrchr(path, '/');
-
-    for (; at != NULL && name != NULL; name = strchr(name + 1, '/')) {
-        at = memrchr(path, '/', (size_t)(at - path));
-    }
-    return at;
-}
-
-/* Refuses a file that belongs to another tenant than the leader's, and returns whether it has. A leader that was
- * started without patterns has no root that holds the other tenants, so it cannot redirect. Its file is another
- * tenant's if both lie equally deep below directories of the same name, and that is the joiner's root. */
-static bool refuse_other_tenant(struct node *n, struct requester *a, const struct joiner_names *names)
-{
-    const char *own, *other;
-    char text[ERR_TEXT_MAX];
-    size_t parent_len;
-
-    if (strchr(names->below_root, '/') == NULL) {
-        return false;
-    }
-    own = tail_with_parent(n->db->path, names->below_root);
-    other = tail_with_parent(names->path, names->below_root);
-    if (own == NULL || other == NULL) {
-        return false;
-    }
-    parent_len = strcspn(own + 1, "/") + 1;
-    if (strncmp(own, other, parent_len + 1) != 0 || strcmp(own, other) == 0 ||
-        is_neighbour(a, names, n->db->path, (size_t)(own - n->db->path) + parent_len)) {
-        return false;
-    }
-    snprintf(text, sizeof text,
-        "%.150s will not join the cluster, whose database is %.150s. Start the other members with the same DUST_DB, or "
-        "set it to the one file that is to be replicated",
-        other + 1, own + 1);
-    requester_answer(n, a, RPC_JOIN_REPLY, DUST_REFUSED, text);
-    return true;
+    return own_len <= name_len || !ends_with(own_path, name) || own_path[own_len - name_len - 1] != '/';
 }
 
 /* Tells the process the name to join with instead, and returns whether it has. Members may give their first database
@@ -430,16 +385,14 @@ static bool redirect(struct node *n, struct requester *a, const struct joiner_na
 {
     const char *own = patterns_file_name(n->db->path);
     struct root root;
-    bool is_other_tenant;
 
     if (names->below_root[0] == '\0' || root_load(n->db->path, &root, NULL) != DUST_OK ||
         strcmp(names->below_root, root.first) == 0) {
         return false;
     }
-    is_other_tenant = strchr(root.first, '/') != NULL && strchr(names->below_root, '/') != NULL &&
-                      (catalog_in_use(n) || !is_neighbour(a, names, root.dir, strlen(root.dir)));
     if (!is_chosen_beside(names, own) && strcmp(own, DIRECTORY_MEMBER) != 0 &&
-        strcmp(names->file, DIRECTORY_MEMBER) != 0 && catalog_named(n, names->below_root) == NULL && !is_other_tenant) {
+        strcmp(names->file, DIRECTORY_MEMBER) != 0 && catalog_named(n, names->below_root) == NULL &&
+        !is_other_tenant(names, n->db->path)) {
         return false;
     }
     requester_answer(n, a, RPC_JOIN_REPLY, DUST_MOVED, root.first);
@@ -453,7 +406,7 @@ static bool refuse_other_name(struct node *n, struct requester *a, const struct 
     const char *name = names.file, *own = patterns_file_name(n->db->path);
     char text[ERR_TEXT_MAX];
 
-    if (redirect(n, a, &names) || refuse_other_tenant(n, a, &names)) {
+    if (redirect(n, a, &names)) {
         return true;
     }
     if (!is_chosen_beside(&names, own)) {

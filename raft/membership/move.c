@@ -44,6 +44,8 @@
 struct move {
     uint64_t led_ticks; /* when this member last had a leader */
     bool warned;
+    bool has_checked_join;
+    unsigned join_checks; /* that have waited for a host name */
 };
 
 struct move *move_new(void)
@@ -215,6 +217,76 @@ static void search(struct node *n)
     }
 }
 
+/* ---- a join that is meant for another cluster ---- */
+
+enum sameness { ADDRESSES_DIFFER, ADDRESSES_UNRESOLVED, ADDRESSES_SAME };
+
+/* Compares two addresses, each of which may have a host name. */
+static enum sameness compare_addresses(struct node *n, const char *one, const char *other)
+{
+    struct address ones[MAX_MEMBERS], others[MAX_MEMBERS];
+    unsigned n_ones, n_others;
+
+    if (strcmp(one, other) == 0) {
+        return ADDRESSES_SAME;
+    }
+    n_ones = peers_expand(n->peers, one, ones, MAX_MEMBERS);
+    n_others = peers_expand(n->peers, other, others, MAX_MEMBERS);
+    for (unsigned i = 0; i < n_ones; i++) {
+        for (unsigned k = 0; k < n_others; k++) {
+            if (strcmp(ones[i].text, others[k].text) == 0) {
+                return ADDRESSES_SAME;
+            }
+        }
+    }
+    return n_ones == 0 || n_others == 0 ? ADDRESSES_UNRESOLVED : ADDRESSES_DIFFER;
+}
+
+/* Does an address of `join` lead to another member of the configuration? One that leads to this member does not count,
+ * unless all do. */
+static enum sameness compare_join_with_peers(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    enum sameness result = ADDRESSES_DIFFER;
+    bool names_only_self = true;
+
+    for (unsigned i = 0; i < n->opt.n_join; i++) {
+        const char *seed = n->opt.join[i].text;
+        enum sameness with_self = compare_addresses(n, seed, n->address);
+
+        names_only_self = names_only_self && with_self == ADDRESSES_SAME;
+        if (with_self == ADDRESSES_UNRESOLVED) {
+            result = ADDRESSES_UNRESOLVED;
+        }
+        for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+            enum sameness with_peer =
+                s->id != n->self.id ? compare_addresses(n, seed, node_address(n, s)) : ADDRESSES_DIFFER;
+
+            if (with_peer == ADDRESSES_SAME) {
+                return ADDRESSES_SAME;
+            }
+            if (with_peer == ADDRESSES_UNRESOLVED) {
+                result = ADDRESSES_UNRESOLVED;
+            }
+        }
+    }
+    return names_only_self ? ADDRESSES_SAME : result;
+}
+
+/* Warns once if an existing member was told to join, and no address is that of a peer. It waits a while for names. */
+static void check_join(struct node *n)
+{
+    enum sameness sameness = compare_join_with_peers(n);
+
+    n->move->has_checked_join = sameness != ADDRESSES_UNRESOLVED || ++n->move->join_checks > WARN_MS / TICK_MS;
+    if (sameness == ADDRESSES_DIFFER) {
+        report_warning(&n->db->report,
+            "`join` names no other member of this member's cluster, which it stays in. To join another, run `dust "
+            "leave` first (%s)",
+            n->db->path);
+    }
+}
+
 /* ---- committing ---- */
 
 /* Fills in the address that each server is to have. Returns whether any differs from the configuration. */
@@ -268,6 +340,9 @@ void move_tick(struct node *n)
         n->move->led_ticks = n->ticks;
     } else if (n->ticks % SEARCH_TICKS == 1) {
         search(n);
+    }
+    if (n->running && !n->stopping && n->opt.mode == NODE_RESUME && !n->move->has_checked_join) {
+        check_join(n);
     }
     if (node_is_leader(n) && n->ticks % COMMIT_TICKS == 0) {
         commit_addresses(n);

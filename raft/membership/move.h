@@ -21,7 +21,7 @@ void move_heard(struct node *n, const struct wire_head *from);
 /* RPC_LOCATE has arrived. Call this before move_screen. */
 void move_received(struct node *n, const struct wire_head *from, const struct note *note);
 
-/* Look for the cluster if need be; as leader, commit new addresses. */
+/* Look for the cluster if need be, and warn of a `join` that names no peer; as leader, commit new addresses. */
 void move_tick(struct node *n);
 
 #endif

@@ -138,21 +138,14 @@ def test_rename_and_drop_take_paths_as_a_shell_completes_them(tenants):
     assert "Dropped sub/x.db" in dust("drop", top, top / "sub/x.db")
 
 
-def test_the_variables_begin_a_cluster_only_in_place_of_their_member(box):
+def test_a_restore_begins_a_cluster_only_with_the_flag(box):
     a = Archived(box)
-    own = {"DUST_BIND": a.member.address}
-
-    def begins_cluster(source, name, env):
-        done = attempt("restore", source, box.path(name), env=env, cwd=box.dir)
-        assert done.returncode == 0 and "DUST_BIND" in done.stderr, done.stderr
-        return os.path.exists(box.path(name + "-dust"))
-    assert not begins_cluster(a.url, "live.db", own)
-    assert not begins_cluster(a.path, "any-port.db", {"DUST_BIND": "127.0.0.1:0"})
-    assert "DUST_BIND" in refused("restore", box.path("live.db"), box.path("copy.db"), env=own)
-    a.member.kill9()
-    assert not begins_cluster(a.url, "stopped.db", own | {"DUST_DB": box.path("*.db")})
-    lost = {"DUST_BIND": address(), "DUST_JOIN": address(), "DUST_DB": box.path("lost.db")}
-    assert not begins_cluster(a.url, "beside.db", lost)
-    assert begins_cluster(a.url, "lost.db", lost)
-    assert begins_cluster(a.url, "alone.db", {"DUST_BIND": address()})
-    assert begins_cluster(box.path("live.db"), "from-file.db", {"DUST_BIND": address()})
+    lost = {"DUST_BIND": address(), "DUST_DB": box.path("lost.db")}
+    done = attempt("restore", a.url, box.path("lost.db"), env=lost)
+    assert done.returncode == 0 and "--bind " + lost["DUST_BIND"] in done.stderr, done.stderr
+    assert not os.path.exists(box.path("lost.db-dust"))
+    words = "restore", box.path("lost.db"), box.path("copy.db")
+    assert "--bind " + lost["DUST_BIND"] in refused(*words, env=lost, status=2)
+    own = address()
+    run(*words, "--bind", own, env={**lost, "DUST_ADVERTISE": lost["DUST_BIND"]})
+    assert sql(box.path("copy.db"), "SELECT dust_status('address')") == [[own]]

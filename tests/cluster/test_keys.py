@@ -330,7 +330,7 @@ def test_keys_by_the_environment():
         key = box.make_key()
         first = None
         for name in "ab":
-            env = {"DUST_DB": box.path(name + "*.db"), "DUST_BIND": "127.0.0.1:0", "DUST_KEYFILE": key}
+            env = {"DUST_DB": box.path(name + ".db"), "DUST_BIND": "127.0.0.1:0", "DUST_KEYFILE": key}
             if first:
                 env["DUST_JOIN"] = first.one("SELECT address FROM dust_members WHERE is_self")
             m = box.member(name, env=env)

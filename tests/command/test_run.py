@@ -71,12 +71,12 @@ def test_made_members_by_the_environment(box):
     """A program starts a cluster with its first connection, another one joins it."""
     a, b = box.path("app-a.db"), box.path("app-b.db")
     own = address()
-    p = subprocess.Popen([DUST, "run", "--db", "*/app-*.db", "--bind", own, "--", PYTHON, "-c",
+    p = subprocess.Popen([DUST, "run", "--db", "*/app-a.db", "--bind", own, "--", PYTHON, "-c",
                           "import sqlite3, sys; c = sqlite3.connect(sys.argv[1]); c.execute('CREATE TABLE t(x)'); "
                           "print('up', flush=True); sys.stdin.read()", a],
                          stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, env=child_env(), cwd=box.dir)
     assert p.stdout.readline() == "up\n"
-    out = run("run", "--db", box.path("*-b.db"), "--bind", address(), "--join", own, "--", SHELL, b,
+    out = run("run", "--db", b, "--bind", address(), "--join", own, "--", SHELL, b,
               "INSERT INTO t VALUES(1); SELECT count(*), dust_role() FROM t; SELECT count(*) FROM dust_members")
     assert out.split() == ["1|follower", "2"]
     other = box.path("other.db")

@@ -5,7 +5,7 @@ import subprocess
 import pytest
 
 from cluster import LIB, PYTHON, SHELL, SLOW, Process, address, child_env, wait_until
-from tool import DUST, Serve, run
+from tool import DUST, Serve, as_json, run
 
 WRITER = """
 #include <sqlite3.h>
@@ -134,21 +134,25 @@ def test_a_misspelled_join_is_named_on_stderr(box):
     assert "does not know DUST_JION" in said and "begins a new cluster" in said
 
 
-@pytest.mark.parametrize("way", ["extension", "run"])
-def test_a_join_through_a_leading_wildcard_is_warned_of(box, way):
-    leader = cluster_of(box, "app.db")
+@pytest.mark.parametrize("pattern, joins", [("*.db", False), ("*.db", True), ("*/app.db", True)])
+def test_a_new_member_is_refused_a_pattern_that_matches_anywhere(box, pattern, joins):
+    env = {"DUST_DB": pattern, "DUST_BIND": address()}
+    if joins:
+        env["DUST_JOIN"] = cluster_of(box, "app.db").address
+    os.mkdir(box.path("data"))
+    line = box.path("data/" + os.path.basename(pattern))
+    assert f"DUST_DB='{line}'" in box.worker("refused", env=env).open_error(box.path("data/app.db")).text
+    assert os.listdir(box.path("data")) == []
+    assert shell(box, "data/app.db", {**env, "DUST_DB": line}, "SELECT dust_id() > 0").split()[-1] == "1"
 
-    def said(name, pattern):
-        os.makedirs(box.path(name), exist_ok=True)
-        env = {**joining(leader, pattern), "DUST_ROLE": "standby"}
-        if way == "extension":
-            return stderr_of(box, env, f"write('{name}/app.db')")
-        return run("run", "--", SHELL, name + "/app.db", "SELECT * FROM t", env=env, cwd=box.dir, code=None)
 
-    assert said("a", "*/a/app.db").count("begins with *") == 1
-    assert "begins with *" not in said("a", "*/a/app.db")  # it is a member now
-    assert "begins with *" not in said("b", "b/app.db")
-    assert leader.one("SELECT count(*) FROM dust_members") == 3
+def test_an_existing_member_keeps_a_pattern_that_matches_anywhere(box):
+    os.makedirs(box.path("data/sub"))
+    env = {"DUST_DB": "*.db", "DUST_BIND": address()}
+    run("start", box.path("data/app.db"), "--bind", env["DUST_BIND"])
+    stderr_of(box, env, "write('data/sub/deep.db')")
+    stderr_of(box, env, "write('data/new.db')")
+    assert sorted(row["name"] for row in as_json("databases", box.path("data"))) == ["app.db", "new.db", "sub/deep.db"]
 
 
 @pytest.mark.parametrize("text", ["", "\n  \n", "# --db /srv/app.db\n"])
@@ -194,42 +198,29 @@ def joining(leader, pattern):
     return {"DUST_DB": pattern, "DUST_BIND": "127.0.0.1:0", "DUST_JOIN": leader.address}
 
 
-@pytest.mark.parametrize("pattern", ["*.sqlite3", "db.sqlite3:test_db.sqlite3"])
+@pytest.mark.parametrize("pattern", ["@/*.sqlite3", "@/db.sqlite3:@/test_db.sqlite3"])
 def test_a_test_database_that_comes_first_is_a_database_of_its_own(box, pattern):
     leader = cluster_of(box, "db.sqlite3")
-    w = box.worker(env=joining(leader, pattern.replace("db.", box.path("db."), 1).replace(":", ":%s/" % box.dir)))
-    w.open(box.path("test_db.sqlite3"))
+    os.mkdir(box.path("own"))
+    pattern = pattern.replace("@", box.path("own"))
+    w = box.worker(env=joining(leader, pattern))
+    w.open(box.path("own/test_db.sqlite3"))
     assert "no such table" in w.error("DELETE FROM t").text
     assert leader.sql("SELECT name FROM dust_databases") == [("db.sqlite3",), ("test_db.sqlite3",)]
     assert leader.one("SELECT count(*) FROM dust_members") == 2
-    assert shell(box, "db.sqlite3", joining(leader, pattern), "SELECT 'rows', count(*) FROM t").count("rows|1") == 1
+    assert "rows|1" in shell(box, "own/db.sqlite3", joining(leader, pattern), "SELECT 'rows', count(*) FROM t")
 
 
-def test_a_second_name_in_another_process_is_a_database_of_its_own(box):
+def test_a_file_of_another_name_joins_only_if_it_is_named(box):
     leader = cluster_of(box, "main.db")
-    box.worker(env=joining(leader, "*.sqlite3")).open(box.path("db.sqlite3"))
-    assert "no such table" in shell(box, "test.sqlite3", joining(leader, "*.sqlite3"), "DELETE FROM t")
+    env = joining(leader, box.path("*.sqlite3"))
+    assert "DUST_MEMBER" in box.worker("refused", env=env).open_error(box.path("test.sqlite3")).text
+    env["DUST_MEMBER"] = box.path("db.sqlite3")
+    named = box.worker("named", env=env)
+    named.open(box.path("db.sqlite3"))
+    assert named.one("SELECT count(*) FROM t") == 1
+    assert "no such table" in shell(box, "test.sqlite3", env, "DELETE FROM t")
     assert leader.one("SELECT count(*) FROM t") == 1 and leader.one("SELECT count(*) FROM dust_members") == 2
-
-
-def test_a_second_name_does_not_join_from_another_directory(box):
-    leader = cluster_of(box, "main.db")
-    os.makedirs(box.path("a/b"))
-    os.makedirs(box.path("c/d"))
-    w = box.worker(env=joining(leader, "*.sqlite3"))
-    w.open(box.path("a/b/db.sqlite3"))
-    assert "whose databases are below" in w.open_error(box.path("c/d/test.sqlite3")).text
-
-
-@pytest.mark.parametrize("pattern", ["*/app.db", "*.db"])
-def test_one_name_joins_from_several_directories(box, pattern):
-    leader = cluster_of(box, "app.db")
-    for name in "ab":
-        os.mkdir(box.path(name))
-        w = box.worker(name, env=joining(leader, pattern))
-        w.open(box.path(name + "/app.db"))
-        assert w.one("SELECT count(*) FROM t") == 1
-    assert leader.one("SELECT count(*) FROM dust_members") == 3
 
 
 def run_writer(box, *args, env=None, cwd=None):

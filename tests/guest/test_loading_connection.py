@@ -72,7 +72,8 @@ def test_load_fails_if_the_connection_is_in_use(box, before, reason):
 
 def test_join_keeps_existing_data(box):
     first = box.member("first").create()
-    assert "is not empty" in load(box.path("app.db"), asking(DUST_JOIN=first.address), "PRAGMA user_version=7")
+    env = asking(DUST_DB=box.path("app.db"), DUST_JOIN=first.address)
+    assert "is not empty" in load(box.path("app.db"), env, "PRAGMA user_version=7")
     assert plain(box.path("app.db"), "PRAGMA user_version") == [(7,)]
 
 
@@ -84,7 +85,7 @@ def test_read_only_connection_creates_nothing(box):
 
 def test_backup_that_matches_the_pattern_stays_plain(box):
     backup = "SELECT dust_backup('%s') IS NOT NULL" % box.path("copy.db")
-    assert load(box.path("app.db"), asking(DUST_DB="*.db"), after=backup) == "[(1,)]"
+    assert load(box.path("app.db"), asking(DUST_DB=box.path("*.db")), after=backup) == "[(1,)]"
     assert not os.path.exists(box.path("copy.db-dust"))
 
 

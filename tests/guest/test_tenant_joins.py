@@ -34,11 +34,12 @@ def test_another_tenant_gets_a_database_of_its_own(box):
 def test_it_is_refused_if_the_leader_has_no_pattern(box):
     leader = begin(box, "ann")
     second, path = program(box, "b", "bob", address(), DUST_JOIN=leader)
-    assert "whose database is tenants/ann/app.db" in second.open_error(path).text
+    assert "does not match the cluster's first database" in second.open_error(path).text
     assert tables(*program(box, "c", "ann", address(), DUST_JOIN=leader)) == [("of_ann",)]
 
 
-def test_members_below_one_directory_still_join(box):
+def test_a_tenant_beside_a_member_is_added_to_it(box):
     leader = begin(box)
-    for name in "second", "third":
-        assert tables(*program(box, "a", name, address(), DUST_JOIN=leader)) == [("of_ann",)]
+    assert tables(*program(box, "a", "bob", address(), DUST_JOIN=leader)) == []
+    assert os.path.exists(box.path("a/tenants/bob/app.db-dust"))
+    assert not os.path.exists(box.path("a/tenants/bob/app.db-dust/member"))

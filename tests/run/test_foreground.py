@@ -40,7 +40,7 @@ def own_sqlite(tmp_path_factory):
 
 @pytest.mark.parametrize("flags", [[], ["-static"]], ids=["dynamic", "static"])
 def test_a_program_with_its_own_sqlite_needs_no_flag(box, own_sqlite, flags):
-    tool.run("run", "--db", "*.db", "--bind", address(), "--", own_sqlite(*flags), "app.db", cwd=box.dir)
+    tool.run("run", "--db", "./*.db", "--bind", address(), "--", own_sqlite(*flags), "app.db", cwd=box.dir)
     assert tool.sql(box.path("app.db"), "SELECT x, dust_id() FROM t") == [[1, 1]]
 
 

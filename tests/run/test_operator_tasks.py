@@ -156,7 +156,7 @@ def test_rotating_a_key_stops_no_program(box):
     assert not any("ignored a message" in m.log() for m in group)
 
 
-@pytest.mark.parametrize("flags", ["--db '*.db'", "--db '*.db' --builtin-sqlite", "--db 'data/*.db'"])
+@pytest.mark.parametrize("flags", ["--db '*/app.db'", "--db '*/app.db' --builtin-sqlite", "--db 'data/*.db'"])
 def test_a_key_is_noticed_under_a_pattern_and_no_round_is_skipped(box, flags):
     m, = machines(box, 1)
     m.start(f"dust run {flags} -- ./server").order("tea")

@@ -49,11 +49,23 @@ def test_a_cluster_forms_although_no_program_opens_a_database(box, way):
     wait_until("three members", lambda: len(tool.as_json("members", box.path("0"))) == 3)
 
 
-def test_a_pattern_that_matches_anywhere_says_why_nothing_starts(box):
-    done = Process(box, [tool.DUST, "run", "--db", "*.db", "--bind", address(), "--join", address(),
-                         "--bootstrap-expect", "2", "--", "true"])
-    said(done, "'./*.db'")
-    assert done.end() == 0 and os.listdir(box.dir) == []
+@WAYS
+def test_a_pattern_that_matches_anywhere_makes_no_member(box, way):
+    flags = ["--bind", address(), *way]
+    assert "--db './*.db'" in create(box, [*flags, "--lock", "app"], "storage/a.db", pattern="*.db", code=2)
+    assert "DUST_DB='%s'" % box.path(PATTERN) in create(box, flags, "storage/a.db", pattern="*.db", code=1)
+    assert os.listdir(box.dir) == ["storage"] and os.listdir(box.path("storage")) == []
+
+
+def test_a_pattern_that_lacks_the_first_database_needs_it_named(box):
+    os.mkdir(box.path("first"))
+    leader = box.member("leader", path=box.path("first/main.sqlite")).create()
+    leader.sql("CREATE TABLE of_main(x)")
+    flags = ["--bind", address(), "--join", leader.address, "--role", "standby", "--lock", "app"]
+    assert "--member " + box.path("storage/main.sqlite") in create(box, flags, "storage/new.db", code=1)
+    assert os.listdir(box.path("storage")) == []
+    create(box, [*flags, "--member", "storage/main.sqlite"], "storage/new.db")
+    assert leader.sql("SELECT name FROM sqlite_master") == [("of_main",)] and "new.db" in names(leader.path)
 
 
 @WAYS
@@ -98,9 +110,10 @@ def test_files_at_any_depth_are_imported_or_named(box, way):
 
 def test_a_member_that_another_process_has_begun_to_create_is_left_alone(box):
     """The monitor's search for members finds its data directory, which is still empty."""
-    own = address()
+    for name in "app-a.db", "app-d.db":  # with several, none is the plan's member
+        tool.run("start", box.path(name), "--bind", address())
     create(box, ["--bind", address()], "other.db", pattern="other.db")
-    run = Process(box, [tool.DUST, "run", "--db", "*/app-*.db", "--bind", own, "--", PYTHON, "-c",
+    run = Process(box, [tool.DUST, "run", "--db", "*/app-*.db", "--", PYTHON, "-c",
                         "import sqlite3, sys; c = sqlite3.connect('app-a.db'); c.execute('CREATE TABLE t(x)'); "
                         "print('up', file=sys.stderr, flush=True); sys.stdin.read()"])
     said(run, "up")

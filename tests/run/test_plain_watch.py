@@ -52,7 +52,7 @@ def follow(finding):
 @pytest.mark.parametrize("db, script, member, name", [
     (PATTERN, ":", "data", "data/a/b/it's new.db"),
     ("data/app.db", ":", "data/app.db", "data/app.db"),
-    ("*.db", "put a.db a", "a.db", "data/b.db"),
+    ("*/a.db", "put a.db a", "a.db", "data/a.db"),
 ], ids=["pattern", "one file", "anywhere"])
 def test_the_log_and_the_doctor_give_the_remedy(box, way, db, script, member, name):
     run = start(box, way, db, script)

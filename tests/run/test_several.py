@@ -64,13 +64,6 @@ def test_the_root_is_what_the_patterns_begin_with(box, pattern, root):
 
 
 @LIBRARIES
-def test_if_the_pattern_matches_anywhere_the_first_that_is_opened_has_the_log(box, way):
-    write(box, ["--bind", address(), *way], "storage/main.db", "storage/cache.db", pattern="*.db")
-    assert list(Path(box.dir).rglob("*-dust/member")) == [Path(box.path("storage/main.db-dust/member"))]
-    assert names(box.path("storage")) == ["cache.db", "main.db"]
-
-
-@LIBRARIES
 def test_a_joining_machine_brings_its_own_files(box, way):
     os.mkdir(box.path("first"))
     first = box.member("first", path=box.path("first/main.db")).create()
@@ -103,9 +96,9 @@ def test_a_pattern_joins_a_cluster_of_one_file(box, way):
 
 
 @LIBRARIES
-def test_port_0_makes_a_cluster_for_each_file(box, way):
+def test_port_0_makes_one_member_too(box, way):
     write(box, ["--bind", "127.0.0.1:0", *way], "storage/a.db", "storage/b.db")
-    assert len(list(Path(box.dir).rglob("*-dust/member"))) == 2 and not os.path.exists(box.path("storage/.member"))
+    assert names(box.path("storage")) == ["a.db", "b.db"]
 
 
 def test_a_worker_without_variables_replicates_the_same_files(box):

@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "ext/member/misspelled.h"
+#include "raft/util/address_input.h"
 #include "tools/common/complain.h"
 #include "tools/dust/flag_table.h"
 #include "vfs/util/typed.h"
@@ -199,6 +200,31 @@ void member_options_warn_unless(const struct request *r, const char *name, const
     }
 }
 
+/* Every shell in a member's container has DUST_BIND and the variables that go with it. So `dust restore` begins a
+ * cluster only with --bind, and takes DUST_ADVERTISE only for the same address. */
+static void leave_variables_to_their_member(const struct request *r)
+{
+    const char *variable = option_variable(option_named("bind")), *flag = value_of(r, "bind");
+    char name[OPTION_NAME_MAX];
+    struct address bind;
+
+    if (variable == NULL || address_read(variable, &bind, NULL) != DUST_OK) {
+        return; /* an invalid one is refused later */
+    }
+    if (flag != NULL) {
+        if (!typed_is(flag, bind.text)) {
+            unsetenv("DUST_ADVERTISE");
+        }
+        return;
+    }
+    log_notice("DUST_BIND is left to its member. To begin a new cluster with %s, add --bind %s", r->args[1], bind.text);
+    for (const struct member_option *opt = option_table; opt < option_table + option_count; opt++) {
+        if (opt->scope == SCOPE_MEMBER) {
+            unsetenv(option_spelling(opt, FORM_VARIABLE, name));
+        }
+    }
+}
+
 /* Completes the member's options from their variables, and puts each where the library will look for it. */
 int member_options_finish(struct request *r)
 {
@@ -207,6 +233,9 @@ int member_options_finish(struct request *r)
 
     /* The variables have not been added yet, so a value can only be a flag's. */
     r->join_is_flag = value_of(r, "join") != NULL;
+    if (c->id == COMMAND_RESTORE) {
+        leave_variables_to_their_member(r);
+    }
     if (makes_members(c)) {
         warn_of_misspelled_variables(r);
     }

@@ -91,13 +91,3 @@ void port_keeper_stop(void)
         listener = -1;
     }
 }
-
-bool port_keeper_is_free(const char *bind)
-{
-    bool is_free;
-
-    port_keeper_start(bind);
-    is_free = listener >= 0;
-    port_keeper_stop();
-    return is_free;
-}

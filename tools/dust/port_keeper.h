@@ -14,7 +14,4 @@ void port_keeper_set_greeting(const char *text);
 /* Frees the address. */
 void port_keeper_stop(void);
 
-/* Can this machine listen there now? False for port 0, which says nothing about who runs. */
-bool port_keeper_is_free(const char *bind);
-
 #endif

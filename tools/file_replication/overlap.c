@@ -133,6 +133,11 @@ int overlap_check_archive(const char *first, const char *url, bool counts_stoppe
     return resolve_archive(url, path) ? check_with_records(first, url, path, counts_stopped, e) : DUST_OK;
 }
 
+bool overlap_has_files(const char *first, const char *path)
+{
+    return check_with_records(first, NULL, path, true, NULL) != DUST_OK;
+}
+
 int overlap_check_backup(const char *first, const char *given, struct err *e)
 {
     char path[PATH_MAX], above[REAL_PATH_SIZE];

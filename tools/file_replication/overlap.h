@@ -26,4 +26,7 @@ int overlap_check_archive(const char *first, const char *url, bool counts_stoppe
 /* For the new directory `given`, which is to hold a backup of that member. */
 int overlap_check_backup(const char *first, const char *given, struct err *e);
 
+/* Does that member replicate files in or around this resolved path, or has it before it was stopped? */
+bool overlap_has_files(const char *first, const char *path);
+
 #endif

@@ -20,6 +20,8 @@
 #include "tools/dust/only_database.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
+#include "tools/file_replication/overlap.h"
+#include "tools/run/data_record.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/sync_names.h"
@@ -110,11 +112,36 @@ static int check_root(const struct request *r, const char *member)
         r->data, member, member);
 }
 
+static bool is_database_of(void *member, const char *path)
+{
+    char first[REAL_PATH_SIZE];
+
+    return strcmp(first_database(path, first), member) == 0;
+}
+
+/* May this member, which was found in or above the directory of --data, hold that directory? It has to have databases
+ * or files there already, or be named by --db. `everything` matches all in the directory. */
+static bool has_claim(const struct request *r, const char *patterns, const char *everything, const char *member)
+{
+    char home[PATH_SIZE];
+
+    if (path_below(r->data, names_directory_of(member, home)) != NULL) {
+        return true;
+    }
+    if (data_record_has_directory(member, r->data) || overlap_has_files(member, r->data)) {
+        return true;
+    }
+    if (patterns != NULL && matches_visit_members(patterns, REACH_NEAR, is_database_of, (void *)member)) {
+        return true;
+    }
+    return matches_visit_members(everything, REACH_NEAR, is_database_of, (void *)member);
+}
+
 /* Chooses the member for the directory of --data: the one that is named, one that is there already, or else a new
  * one. */
-int data_directory_choose_member(const struct request *r, char member[REAL_PATH_SIZE])
+int data_directory_choose_member(const struct request *r, const char *patterns, char member[REAL_PATH_SIZE])
 {
-    char everything[PATH_MAX + 2], above[REAL_PATH_SIZE];
+    char everything[PATH_MAX + 2], found[REAL_PATH_SIZE];
     const struct owning_member_settings settings = {.patterns = everything, .bind = r->bind, .joins = r->join != NULL};
     unsigned n_members;
 
@@ -128,23 +155,28 @@ int data_directory_choose_member(const struct request *r, char member[REAL_PATH_
     if (!is_member(member) && has_marks(member, false) && !has_marks(member, true)) {
         return loose_copy_complain(EXIT_FAILED, r->data);
     }
-    member[0] = '\0';
 
-    /* Prefer a member that a database in the directory has already. */
+    /* Look for a member that a database in the directory has already, and then for one further up. */
     snprintf(everything, sizeof everything, "%s/*", r->data);
-    n_members = owning_member_of_patterns(r->data, &settings, member);
-    if (member[0] != '\0') {
-        return check_root(r, member);
-    }
-    if (n_members > 1) {
+    n_members = owning_member_of_patterns(r->data, &settings, found);
+    if (found[0] == '\0' && n_members > 1) {
         return complain(EXIT_USAGE,
             "%s has members of several clusters. Run `dust leave` on all but one, or name that with --member", r->data);
     }
+    if (found[0] == '\0' && !member_responsible_for(member, found)) {
+        return EXIT_OK;
+    }
+    if (has_claim(r, patterns, everything, found)) {
+        snprintf(member, REAL_PATH_SIZE, "%s", found);
+        return check_root(r, member);
+    }
 
-    /* Otherwise plan one for the directory, unless a member further up is responsible for it. */
-    snprintf(member, REAL_PATH_SIZE, "%s/" DIRECTORY_MEMBER, r->data);
-    if (!is_member(member) && member_responsible_for(member, above)) {
-        snprintf(member, REAL_PATH_SIZE, "%s", above);
+    /* A directory member further up would import the databases of a new one, so the user has to choose. */
+    if (directory_member_above(member, found)) {
+        return complain(EXIT_USAGE,
+            "%s is below the member %s, which has no data there. To use that member, add --member %s. Otherwise run "
+            "`dust leave` on it, or move the data",
+            r->data, found, found);
     }
     return EXIT_OK;
 }

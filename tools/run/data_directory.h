@@ -10,8 +10,9 @@
 /* Sets what --data implies, unless a flag overrides it. Call it before the member's options are read. */
 int data_directory_apply(struct request *r);
 
-/* Finds the directory's member, or plans one. It creates nothing. */
-int data_directory_choose_member(const struct request *r, char member[REAL_PATH_SIZE]);
+/* Finds the directory's member, or plans one. One further up counts only if it has data in the directory, or if --member
+ * or the `patterns` of --db name it. Those may be NULL. It creates nothing. */
+int data_directory_choose_member(const struct request *r, const char *patterns, char member[REAL_PATH_SIZE]);
 
 /* Without --lock, this gives the lock the name that the cluster uses already, so that a second copy of the program does not start
  * beside one with other flags. Call it once the member is open. It may wait for a leader. */

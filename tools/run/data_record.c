@@ -107,6 +107,13 @@ bool data_record_load(const char *first, struct request *r, struct stat *owner)
     return true;
 }
 
+bool data_record_has_directory(const char *first, const char *directory)
+{
+    struct stat owner;
+
+    return read_fields(first, &owner) && strcmp(loaded[DIRECTORY], directory) == 0;
+}
+
 void data_record_apply(struct sync_settings *settings, bool is_trusted)
 {
     snprintf(settings->exclusions, sizeof settings->exclusions, "%s", loaded[EXCLUSIONS]);

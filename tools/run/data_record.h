@@ -13,6 +13,9 @@ void data_record_save(const struct launch_plan *plan, const char *first);
 /* Reads the record, and gives the request the flags that are in it. *owner gets the file's status. False: there is none. */
 bool data_record_load(const char *first, struct request *r, struct stat *owner);
 
+/* Was this the directory of that `dust run --data`? */
+bool data_record_has_directory(const char *first, const char *directory);
+
 /* Replaces what the plan has made of those flags by the directories and exclusions that the record has. A record that is
  * not trusted can only exclude. */
 void data_record_apply(struct sync_settings *settings, bool is_trusted);

@@ -115,7 +115,7 @@ static int start_host(struct foreground *s)
 
     /* Unless a flag needs the member, one that cannot be opened is the program's matter. */
     if (rv != EXIT_OK) {
-        return is_needed || (r->bind != NULL && !hosting_gives_way(plan)) ? rv : EXIT_OK;
+        return is_needed || r->bind != NULL ? rv : EXIT_OK;
     }
 
     /* The program must find the cluster's databases, or it would create empty ones in their place. */

@@ -72,13 +72,10 @@ static int open_until_done(void *ctx, sqlite3 **db)
     bool tries_again = p->report_fd < 0 || !p->plan->host.restores;
 
     (void)db;
-    while (!hosting_open(p->path, p->may_create, tries_again && !p->plan->is_optional)) {
+    while (!hosting_open(p->path, p->may_create, tries_again)) {
         /* With --restore-if-empty, the program must not start after a failure. */
         if (!tries_again) {
             return EXIT_FAILED;
-        }
-        if (p->may_create && hosting_gives_way(p->plan)) {
-            exit(EXIT_OK);
         }
 
         /* Otherwise the program starts without its member. It must not take the database for a new one. */

@@ -134,20 +134,6 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     return rc == SQLITE_OK;
 }
 
-/* See GIVES_WAY_VARIABLE. */
-bool hosting_gives_way(const struct launch_plan *plan)
-{
-    struct stat st;
-
-    if (!plan->is_optional || is_member(plan->member)) {
-        return false;
-    }
-    if (lstat(plan->member, &st) == 0 && S_ISREG(st.st_mode) && st.st_size == 0) {
-        unlink(plan->member);
-    }
-    return true;
-}
-
 /* Waits after a join until the cluster's databases have stopped arriving. Nobody can tell whether another member is
  * about to import a file. If one comes later than this waits, its import is refused, and the file stays as it is. */
 void hosting_await_databases(const struct launch_plan *plan)

@@ -17,9 +17,6 @@ bool hosting_open(const char *path, bool may_create, bool tries_again);
 /* Has that last failed because the file and the state directory are of different times? */
 bool hosting_has_found_copy(void);
 
-/* After the plan's member could not be opened: can the program go on without it? Then its empty file is removed. */
-bool hosting_gives_way(const struct launch_plan *plan);
-
 /* Is the file still a placeholder? It gets its real name if data has arrived. */
 bool hosting_awaits_data(const char *path);
 

@@ -36,16 +36,9 @@
 #define NEEDS_ONE_MEMBER                                                                                               \
     "--db (DUST_DB) has to name one file, or the files of one member. A new member needs --bind, and its files "       \
     "have to be below one directory other than /"
+#define NEEDS_DIRECTORY "a new member needs a pattern that begins with a directory, as in --db '%s'"
 
 /* ---- the members ---- */
-
-/* Is the address for one member only, because it has a fixed port or comes with a cluster to join? */
-static bool has_one_address(const struct request *r)
-{
-    const char *port = r->bind != NULL ? strrchr(r->bind, ':') : NULL;
-
-    return r->bind != NULL && (port == NULL || strtol(port + 1, NULL, 10) != 0 || r->join != NULL);
-}
 
 /* Copies the first pattern's path to `single`, and stops the visit at a wildcard or at a second file. */
 static bool is_not_single(void *single, const char *pattern)
@@ -108,10 +101,8 @@ static bool visit_literal(void *ctx, const char *pattern)
         return visit_member(v, pattern);
     }
 
-    /* Files that share a member are created by the program. A comma or a semicolon may be part of a file's name. */
-    v->visit(v->ctx, pattern,
-        r->bind != NULL && v->plan->host.patterns == NULL &&
-            (v->plan->member != NULL || (!has_one_address(r) && strpbrk(v->plan->patterns, ",;") == NULL)));
+    /* Files that share a member are created by the program. */
+    v->visit(v->ctx, pattern, r->bind != NULL && v->plan->host.patterns == NULL && v->plan->member != NULL);
     return false;
 }
 
@@ -148,44 +139,55 @@ static bool is_writable(const char *root)
     return access(dir[0] != '\0' ? dir : "/", W_OK) == 0;
 }
 
-/* Returns whether patterns that match anywhere have files to import here. With one name they mean one file, which is
- * its own member. */
-static bool has_files_here(const char *patterns)
+/* Tells how to write patterns that match anywhere, for which no member was found. One may exist wherever the program
+ * opens its files, so unless a flag needs it now, the refusal is left to that open. Returns an exit code. */
+static int refuse_without_directory(const struct request *r, bool is_needed)
 {
-    return !patterns_have_one_name(patterns) && matches_visit_files(patterns, REACH_EXPANSION, is_to_import, NULL);
+    char line[PATH_SIZE];
+
+    patterns_begin_with(r->db, ".", line, sizeof line);
+    if (is_needed) {
+        return complain(EXIT_USAGE, NEEDS_DIRECTORY, line);
+    }
+    if (!patterns_have_one_name(r->db) || r->join != NULL) {
+        log_warning(NEEDS_DIRECTORY, line);
+    }
+    return EXIT_OK;
 }
 
 /* Finds or plans the member for patterns that can match several files. `out` stays empty if there is none. `is_needed`
- * means that a flag needs the member to run from the start. */
-static void choose_for_several(struct launch_plan *plan, bool is_needed, char out[REAL_PATH_SIZE])
+ * means that a flag needs the member to run from the start. Returns an exit code. */
+static int choose_for_patterns(const struct launch_plan *plan, bool is_needed, char out[REAL_PATH_SIZE])
 {
     const struct request *r = plan->host.request;
     const struct owning_member_settings settings = {
-        .patterns = plan->patterns, .bind = has_one_address(r) ? r->bind : NULL, .joins = r->join != NULL};
-    char root[PATH_SIZE], directory_member[PATH_SIZE + 16];
-    bool is_anchored = patterns_own_root(plan->patterns, root);
+        .patterns = plan->patterns, .bind = r->bind, .joins = r->join != NULL};
+    char root[PATH_SIZE];
+    bool has_directory = patterns_own_root(plan->patterns, root);
+    unsigned n_members = owning_member_of_patterns(root, &settings, out);
 
-    snprintf(directory_member, sizeof directory_member, "%s/" DIRECTORY_MEMBER, root);
-
-    /* With port 0 and nothing to join, each file is a cluster of its own, unless the directory has a member. */
-    if (r->bind != NULL && settings.bind == NULL && !is_needed) {
-        owning_member_by_directory(directory_member, out);
-        return;
+    /* Each such file is its own member, so one that exists must not get the others. */
+    if (patterns_match_one_name_anywhere(plan->patterns) && !is_needed && !is_directory_member(out)) {
+        out[0] = '\0';
+    }
+    if (n_members != 0 || r->bind == NULL) {
+        return EXIT_OK;
+    }
+    if (!has_directory) {
+        return refuse_without_directory(r, is_needed);
     }
 
-    /* Plan no new member if the files have one, or without an address, or if the root is / or no plain path. */
-    if (owning_member_of_patterns(root, &settings, out) != 0 || r->bind == NULL || root[1] == '\0' ||
-        strpbrk(root, WILDCARDS ":,;\n") != NULL) {
-        return;
+    /* Where no directory member can be, the first file that the program opens becomes the member. */
+    if (root[1] == '\0' || strpbrk(root, WILDCARDS ":,;\n") != NULL) {
+        return EXIT_OK;
     }
-    if (is_needed || (is_writable(root) && (is_anchored || has_files_here(plan->patterns)))) {
-        snprintf(out, REAL_PATH_SIZE, "%s", directory_member);
-        plan->is_optional = !is_needed && r->join != NULL;
+    if (is_needed || is_writable(root)) {
+        snprintf(out, REAL_PATH_SIZE, "%s/" DIRECTORY_MEMBER, root);
     } else if (r->may_bootstrap) {
-        log_warning("the member starts only when the program opens a database, and until then no "
-                    "cluster forms. To start "
-                    "it now, begin --db with a directory that this user may write to, as in './*.db'");
+        log_warning("the member starts only when the program opens a database, and until then no cluster forms. To "
+                    "start it now, begin --db with a directory that this user may write to");
     }
+    return EXIT_OK;
 }
 
 /* Makes `member` the plan's member for several files. Its options apply only to a file that the patterns match, so this
@@ -223,7 +225,7 @@ static int choose_member(struct launch_plan *plan, bool is_needed)
         plan->patterns = patterns_add_absolute(r->db, anchored, sizeof anchored) ? anchored : r->db;
     }
     if (r->data != NULL) {
-        int rv = data_directory_choose_member(r, member);
+        int rv = data_directory_choose_member(r, plan->patterns, member);
 
         if (rv == EXIT_OK && r->command->id == COMMAND_RUN) {
             rv = data_directory_check_patterns(plan->patterns, member);
@@ -236,8 +238,11 @@ static int choose_member(struct launch_plan *plan, bool is_needed)
         plan->member = member[0] != '\0' ? member : NULL;
         return EXIT_OK;
     } else {
-        member[0] = '\0';
-        choose_for_several(plan, is_needed, member);
+        int rv = choose_for_patterns(plan, is_needed, member);
+
+        if (rv != EXIT_OK) {
+            return rv;
+        }
     }
     return member[0] != '\0' ? use_member_for_several(plan, member) : EXIT_OK;
 }
@@ -583,8 +588,7 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
     snprintf(pid, sizeof pid, "%d", plan->pid);
     is_set = is_set && set("DUST_DB", plan->patterns != NULL ? plan->patterns : r->db) &&
              set("DUST_MEMBER", names_member ? plan->member : NULL) && set(RUN_VARIABLE, pid) &&
-             set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) &&
-             set(GIVES_WAY_VARIABLE, plan->is_optional ? "1" : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
+             set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
              set(HELPER_VARIABLE, realpath("/proc/self/exe", command)) &&
              set(DEFERS_VARIABLE, plan_has_services(&plan->host) || plan->program.is_supervised ? "1" : NULL) &&
              prepend("LD_LIBRARY_PATH", plan->program.library_folder) && prepend("LD_PRELOAD", plan->program.library);

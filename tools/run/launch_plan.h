@@ -1,9 +1,8 @@
 /* launch_plan - the plan of `dust run` (tools/dust/plan.h), with its program, its patterns and its member.
  *
  * The member is the one that `--member` names, the file itself if `--db` names exactly one, or the one that the patterns have
- * already (raft/identity/owning_member.h). Otherwise a new directory member is planned at the patterns' root. There is none with
- * port 0 and nothing to join or serve, where each file is a cluster of its own. Nor is there one if the patterns do not tell
- * where the files are: the first that the program opens then becomes the member. */
+ * already (raft/identity/owning_member.h). Otherwise a new directory member is planned at the patterns' root. Patterns that
+ * begin with '*' have no root, and so get none. */
 #ifndef DUST_TOOLS_RUN_LAUNCH_PLAN_H
 #define DUST_TOOLS_RUN_LAUNCH_PLAN_H
 
@@ -23,7 +22,6 @@ struct launch_plan {
     pid_t pid;            /* of `dust run` */
     const char *patterns; /* NULL: none */
     const char *member;   /* the absolute path of its first database, which may not exist yet; NULL: none */
-    bool is_optional;     /* it is new, and the program can do without it if the cluster refuses a directory member */
     bool splits_commits;
     bool is_new_member;       /* it did not exist before this start */
     const char *new_database; /* one that is missing or has no data yet, or NULL */

@@ -241,6 +241,28 @@ bool patterns_have_one_name(const char *list)
     return true;
 }
 
+bool patterns_match_one_name_anywhere(const char *list)
+{
+    return patterns_match_anywhere(list) && patterns_have_one_name(list);
+}
+
+void patterns_begin_with(const char *list, const char *directory, char *out, size_t size)
+{
+    struct cursor c;
+    size_t n = 0;
+
+    out[0] = '\0';
+    for (cursor_init(&c, list, SEPARATORS); n < size && cursor_next(&c);) {
+        const char *separator = n != 0 ? ":" : "";
+
+        if (c.pattern[0] == '*') {
+            n += (size_t)snprintf(out + n, size - n, "%s%s/%s", separator, directory, patterns_file_name(c.pattern));
+        } else {
+            n += (size_t)snprintf(out + n, size - n, "%s%s", separator, c.pattern);
+        }
+    }
+}
+
 /* Copies the list, and appends an absolute form of each pattern that depends on the current directory or on HOME. */
 bool patterns_add_absolute(const char *list, char *out, size_t size)
 {
