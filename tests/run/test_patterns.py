@@ -4,7 +4,6 @@ from pathlib import Path
 
 import pytest
 
-import old_release
 import tool
 from cluster import PYTHON, SLOW, Process, address, plain, wait_until
 from programs import said
