@@ -9,6 +9,7 @@ import pytest
 
 from backups import Daemon, attempt, clock, dust, folder_of, history, now, objects, refused, snapshot_of, values
 from cluster import PYTHON, SHELL, SLOW, address, plain, wait_until
+from process_tree import signal_all, tree
 from restoring_sites import Application, RestoringSite, remove_member, site_with_data
 
 S3 = "s3://b/p"
@@ -291,10 +292,7 @@ def run_writer(box, site, value):
 def test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm(box, url):
     site = RestoringSite(box, url)
     program = run_writer(box, site, "last")
-    holder = site.sql("SELECT value AS x FROM dust_status WHERE name = 'host_pid'")[0]
-    monitor = int(Path(f"/proc/{holder}/stat").read_text().rpartition(")")[2].split()[1])
-    for pid in (program.pid, monitor, holder):
-        os.kill(pid, signal.SIGTERM)
+    signal_all(tree(program.pid), signal.SIGTERM)
     site.sql("INSERT INTO t VALUES('meanwhile')")
     site.archived()
     assert program.end() == 0 and values(box, url) == ["meanwhile", "last"]
@@ -338,7 +336,7 @@ def test_dust_run_is_stopped_during_a_restore(box, fake_s3):
     running = Daemon(box, "run", "--db", site.paths[0], *site.lines[0][2:], "--", "touch", box.path("started"))
     download.wait()
     running.p.terminate()
-    assert running.p.wait(60 * SLOW) == 128 + signal.SIGTERM
+    assert running.p.wait(60 * SLOW) == -signal.SIGTERM
     running._err.join()  # no process is left
     download.release()
     assert not os.path.exists(box.path("started")) and run(site, S3, START_UP, "--restore-if-empty").stdout == "1\n"

@@ -56,7 +56,7 @@ def test_a_member_that_waits_for_its_cluster_goes_on(box):
     joiner.says("leader: member")
 
 
-@pytest.mark.parametrize("flags", [[], ["--lock", "app"]], ids=["replaced", "stays"])
+@pytest.mark.parametrize("flags", [[], ["--lock", "app"]], ids=["plain", "lock"])
 def test_dust_run_goes_on_while_it_waits_for_its_cluster(box, flags):
     first = address()
     joiner = Service(box, "run", "--db", box.path("b.db"), "--bind", address(), "--join", first, *flags, "--", "true")
@@ -111,25 +111,15 @@ def test_the_keys_reach_a_host_process_that_is_another(box):
     assert len(fingerprints(host.path)) == 2
 
 
-def processes_named(name, argument):
-    for folder in Path("/proc").glob("[0-9]*"):
-        try:
-            if (folder / "comm").read_text().strip() == name and argument.encode() in (folder / "cmdline").read_bytes():
-                yield int(folder.name)
-        except OSError:
-            continue
-
-
-@pytest.mark.parametrize("stays", [False, True])
-def test_dust_run_reloads_the_keys(box, stays):
+@pytest.mark.parametrize("has_lock", [False, True])
+def test_dust_run_reloads_the_keys(box, has_lock):
     old, new = run("key"), run("key")
     file, path = write_keys(box.path("cluster.key"), old), box.path("a.db")
     program = Service(box, "run", "--db", path, "--bind", address(), "--keyfile", file,
-                      *(["--lock", "app"] if stays else []), "--", "sh", "-c", "trap '' HUP; echo runs; exec cat")
+                      *(["--lock", "app"] if has_lock else []), "--", "sh", "-c", "trap '' HUP; echo runs; exec cat")
     assert program.p.stdout.readline() == "runs\n"
     write_keys(file, old, new)
-    pid, = [program.pid] if stays else processes_named("dust-member", path)
-    os.kill(pid, signal.SIGHUP)
+    os.kill(program.pid, signal.SIGHUP)
     program.says("now uses the cluster keys")
     assert len(fingerprints(path)) == 2 and program.end() == 0
 

@@ -102,7 +102,8 @@ def test_what_cannot_be_run(box):
     with open(box.path("static.c"), "w") as f:
         f.write("int main(void) { return 0; }")
     subprocess.run(["gcc", "-static", "-o", box.path("static"), box.path("static.c")], check=True)
-    assert "statically" in run("run", "--", box.path("static"), code=1)
+    assert "needs the view" in run("run", "--trap", "none", "--", box.path("static"), code=2)
+    assert "statically" in run("run", "--", DUST, "run", "--", box.path("static"), code=1)
 
 
 def test_again_after_shutdown(box, two):

@@ -36,7 +36,6 @@ def spawn(box):
         p.kill()
         p.wait()
         print(p.args, p.log.read_text())
-    wait_until("no monitor is left", lambda: "dust-monitor" not in processes_in(box).values(), 30)
 
 
 @pytest.fixture
@@ -85,7 +84,7 @@ def test_run_starts_the_member_and_ends_it_before_the_program_has_exited(box, sp
     run("sql", "CREATE TABLE t AS SELECT 1", path)
     p.stdin.close()
     assert p.wait(30 * SLOW) == 0
-    assert "dust-member" not in processes_in(box).values() and not is_ready(path)
+    assert not processes_in(box) and not is_ready(path)
     assert plain(path, "SELECT * FROM t") == [(1,)]
     # These come after 3 s.
     events = r"\S+Z dust: (\S+: member 1, at |this process hosts|role: leader|leader: member 1|members: 1 )"
@@ -106,17 +105,17 @@ def test_run_finds_members_by_pattern_and_ends_them_when_the_program_is_killed(b
     assert list(Path(box.dir).rglob("*-dust/member")) == [Path(path + "-dust/member")]
 
 
-def test_run_leaves_the_program_its_pid_input_status_and_no_children(box, spawn):
+def test_run_leaves_the_program_its_input_status_and_no_children(box, spawn):
     code = """if True:
         import os, sys
-        print(os.getpid(), input(), sorted(os.listdir("/proc/self/fd")))
+        print(input(), sorted(os.listdir("/proc/self/fd")))
         try:
             os.wait()
         except ChildProcessError:
             sys.exit(42)"""
     p = spawn("run", "--db", "app.db", "--bind", address(), "--", PYTHON, "-c", code)
     wait_ready(box.path("app.db"))
-    assert p.communicate("hello\n", 30 * SLOW)[0] == "%d hello ['0', '1', '2', '3']\n" % p.pid
+    assert p.communicate("hello\n", 30 * SLOW)[0] == "hello ['0', '1', '2', '3']\n"
     assert p.returncode == 42
 
 
@@ -126,12 +125,12 @@ def test_run_of_a_short_command(box, spawn):
         p = spawn("run", "--db", "app.db", "--bind", own, "--", SHELL, "app.db",
                   "CREATE TABLE IF NOT EXISTS t(x); INSERT INTO t VALUES(1)")
         assert p.wait(30 * SLOW) == 0
-        assert "dust-member" not in processes_in(box).values()
+        assert not processes_in(box)
         assert plain(box.path("app.db"), "SELECT count(*) FROM t") == [(i + 1,)]
 
 
 def test_two_processes_make_a_database_in_wal_mode_a_member_at_once(box):
-    """As the program and the host process of `dust run` may."""
+    """As the program and `dust run` may."""
     workers = [box.worker(name) for name in "ab"]
     for i in range(8):
         path = box.path("%d.db" % i)
@@ -141,7 +140,7 @@ def test_two_processes_make_a_database_in_wal_mode_a_member_at_once(box):
         assert [w.get(opened) for w, opened in zip(workers, opens)] == [1, 1]
 
 
-def test_run_follows_a_daemon(box):
+def test_run_follows_a_daemon(box, spawn):
     code = """if True:
         import os, signal
         if os.fork() == 0:
@@ -150,15 +149,17 @@ def test_run_follows_a_daemon(box):
                 print(os.getpid(), flush=True)
                 os.closerange(0, 1024)
                 signal.pause()"""
-    daemon = int(run("run", "--db", "app.db", "--bind", address(), "--", PYTHON, "-c", code, cwd=box.dir))
+    p = spawn("run", "--db", "app.db", "--bind", address(), "--", PYTHON, "-c", code)
+    daemon = int(p.stdout.readline())
     try:
         wait_ready(box.path("app.db"))
     finally:
         os.kill(daemon, signal.SIGTERM)
+    assert p.wait(30 * SLOW) == 0
     wait_until("all have exited", lambda: not processes_in(box), 30)
 
 
-def test_run_outlasts_ctrl_c_and_the_death_of_its_host_process(box, spawn):
+def test_run_outlasts_ctrl_c(box, spawn):
     path = box.path("app.db")
     p = spawn("run", "--db", path, "--bind", address(), "--", "sh", "-c", "trap '' INT; exec cat",
               start_new_session=True)
@@ -166,11 +167,6 @@ def test_run_outlasts_ctrl_c_and_the_death_of_its_host_process(box, spawn):
     host = status(path)["host_pid"]
     os.killpg(p.pid, signal.SIGINT)
     assert is_ready(path) and status(path)["host_pid"] == host
-    os.kill(host, signal.SIGKILL)
-    wait_ready(path)
-    monitor, = (pid for pid, name in processes_in(box).items() if name == "dust-monitor")
-    os.kill(monitor, signal.SIGKILL)
-    wait_until("only the program is left", lambda: list(processes_in(box)) == [p.pid], 30)
     p.stdin.close()
     assert p.wait(30 * SLOW) == 0
 
@@ -184,8 +180,7 @@ def test_run_lets_the_database_be_replaced_and_leave(box, spawn):
     assert run("run", "--", SHELL, path, "CREATE TABLE new(x); SELECT name FROM sqlite_master") == "new\n"
     wait_ready(path)
     run("leave", path)
-    wait_until("the host process has exited", lambda: "dust-member" not in processes_in(box).values(), 30)
-    assert not os.path.exists(path + "-dust")
+    wait_until("its state has gone", lambda: not os.path.exists(path + "-dust"), 30)
 
 
 def test_run_waits_for_its_cluster_while_the_program_runs(box, spawn):
@@ -200,7 +195,7 @@ def test_run_waits_for_its_cluster_while_the_program_runs(box, spawn):
 @needs_root
 def test_run_as_process_1(box, spawn):
     path = box.path("app.db")
-    p = spawn("run", "--db", path, "--bind", address(), "--", "sh", "-c", "read line; exit $(($$ + 6))",
+    p = spawn("run", "--db", path, "--bind", address(), "--", "sh", "-c", "read line; exit 7",
               prefix=AS_PID_1)
     wait_ready(path)
     run("sql", "CREATE TABLE t AS SELECT 1", path)

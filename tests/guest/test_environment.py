@@ -1,6 +1,7 @@
 """DUST_DB and its companions: a database that is meant to be a member is one, or the program is told."""
 import os
 import subprocess
+from pathlib import Path
 
 import pytest
 
@@ -9,17 +10,11 @@ from tool import DUST, Serve, as_json, run
 
 WRITER = """
 #include <sqlite3.h>
-#include <stdio.h>
-#include <unistd.h>
 int main(int argc, char **argv)
 {
     sqlite3 *db;
-    printf("%d\\n", (int)getpid());
-    fflush(stdout);
     if (sqlite3_open("app.db", &db) != SQLITE_OK || sqlite3_exec(db, argv[1], 0, 0, 0) != SQLITE_OK)
         return 1;
-    if (argc > 2)
-        _exit(7);
     sqlite3_close(db);
     return 7;
 }
@@ -223,32 +218,30 @@ def test_a_file_of_another_name_joins_only_if_it_is_named(box):
     assert leader.one("SELECT count(*) FROM t") == 1 and leader.one("SELECT count(*) FROM dust_members") == 2
 
 
-def run_writer(box, *args, env=None, cwd=None):
-    """Behind `env`, `dust run` cannot see which SQLite the program has."""
-    p = subprocess.Popen([DUST, "run", "--db", "*/app.db", "--bind", address(), "--", "env", box.path("writer"), *args],
-                         stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, cwd=cwd or box.dir,
-                         env=child_env(env))
-    out, err = p.communicate(timeout=60 * SLOW)
-    assert (p.returncode, out) == (7, "%d\n" % p.pid), err
-    return err
+def run_writer(box, *args, code=7):
+    """Without the filter. Behind `env`, `dust run` cannot see which SQLite the program has."""
+    p = subprocess.run([DUST, "run", "--trap", "none", "--db", "./*.db", "--bind", address(), "--", "env",
+                        box.path("writer"), *args],
+                       capture_output=True, text=True, cwd=box.dir, env=child_env(), timeout=60 * SLOW)
+    assert p.returncode == code, p.stderr
+    return p.stderr
 
 
 def compile_writer(box, *libraries):
     subprocess.run(["gcc", "-x", "c", "-", "-o", box.path("writer"), *libraries], input=WRITER, text=True, check=True)
 
 
-def test_run_reports_a_program_with_its_own_sqlite(box):
+@pytest.mark.parametrize("sql, name", [
+    ("CREATE TABLE t(x)", "app.db"),
+    ("PRAGMA journal_mode=OFF; CREATE TABLE t(x)", "app.db"),
+    ("PRAGMA journal_mode=WAL", "app.db"),
+    ("ATTACH 'file:other.db?nolock=1' AS other; CREATE TABLE other.t(x)", "other.db"),
+    ("ATTACH '\x1b[2J\x9b.db' AS other; CREATE TABLE other.t(x)", "?[2J??.db"),
+], ids=["journal", "no journal", "wal", "no lock", "odd name"])
+def test_run_refuses_the_writes_of_another_sqlite(box, sql, name):
     compile_writer(box, "-l:libsqlite3.a", "-lm")
-    for args in (["CREATE TABLE a(x); CREATE TABLE b(x)"], ["CREATE TABLE c(x)", "no exit handlers"],
-                 ["PRAGMA journal_mode=OFF; CREATE TABLE d(x)"]):
-        said = run_writer(box, *args)
-        assert said.count("app.db is NOT replicated") == 1 and "--builtin-sqlite" in said
-
-    # A write in the same clock tick as the reader's start would count as the reader's, so make the file look old.
-    os.utime(box.path("app.db"), (0, 0))
-    assert run_writer(box, "SELECT * FROM a") == ""
-    os.mkdir(box.path("\x1b[2J\x9b"))
-    assert "/?[2J??/app.db is NOT replicated" in run_writer(box, "CREATE TABLE a(x)", cwd=box.path("\x1b[2J\x9b"))
+    assert run_writer(box, sql, code=1).count(f"/{name}, because it has its own SQLite") == 1
+    assert {file.stat().st_size for file in Path(box.dir).glob("*.db")} == {0}
 
 
 def test_run_replicates_a_program_that_plainly_has_its_own_sqlite(box):

@@ -44,7 +44,7 @@ LEFT_OUT = {
     "It makes the command load another version of a shared library.": [
         "archive/test_s3_protocol.py::test_the_oldest_libcurl_works",
     ],
-    "Its program needs libdust-run.so, for the dust_ functions or for options inside its SQLite.": [
+    "Its program needs the extension, for the dust_ functions or for options inside its SQLite.": [
         "command/test_run.py::test_shell",
         "command/test_run.py::test_made_members_by_the_environment",
         "command/test_run.py::test_program_that_loads_another_file_of_the_library",
@@ -79,17 +79,9 @@ LEFT_OUT = {
     ],
     "It tests what dust says of a program that libdust-run.so cannot reach. The view reaches it.": [
         "command/test_run.py::test_what_cannot_be_run",
-        "run/test_foreground.py::test_behind_a_script_it_is_told_the_flag",
-        "run/test_remedies.py::test_remedy[own_sqlite]",
+        "run/test_foreground.py::test_without_the_filter_the_write_of_another_sqlite_fails",
+        "run/test_foreground.py::test_without_the_filter_a_static_writer_is_stopped",
         "run/test_without_library.py::test_an_old_sqlite_opens_only_other_files",
-    ],
-    "It needs `dust run` to become the program and leave a monitor, which it does only without a view.": [
-        "archive/test_restore_if_empty.py::test_dust_run_archives_the_last_writes_when_all_its_processes_get_sigterm",
-        "archive/test_restore_if_empty.py::test_dust_run_is_stopped_during_a_restore",
-        "command/test_hangup.py::test_dust_run_reloads_the_keys[False]",
-        "run/test_host.py::test_the_archive_outlasts_the_monitor",
-        "run/test_patterns.py::test_a_member_that_another_process_has_begun_to_create_is_left_alone",
-        "run/test_launch.py::test_a_program_that_starts_before_its_cluster_answers",
     ],
 }
 ENTRIES = {entry for entries in LEFT_OUT.values() for entry in entries}

@@ -57,7 +57,7 @@ def run(*argv, **options):
 
 
 def assert_command_works(dust):
-    """The command finds libdust.so for itself, and libdust-run.so and libdust-data.so for another program."""
+    """The command finds libdust.so for itself, and libdust-data.so for another program."""
     assert run(dust, "--version", cwd="/") == f"dust {VERSION}\n"
     assert run(dust, "run", "--", "sqlite3", ":memory:", "SELECT dust_version()", cwd="/") == f"{VERSION}\n"
     with tempfile.TemporaryDirectory() as data:

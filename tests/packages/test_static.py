@@ -305,13 +305,14 @@ def test_the_member_stops_before_the_command_dies_of_the_programs_signal(box, du
 
 # ---- installed libraries ----
 
-WAY = "import os; print('preloaded' if 'libdust-run.so' in os.environ['LD_PRELOAD'] else 'view')"
+WAY = "import os; print('preloaded' if 'libdust-data.so' in os.environ['LD_PRELOAD'] else 'view')"
 
 
 @pytest.fixture
 def installed(dust, tmp_path):
     """The static command in bin/, and the libraries of the ordinary build in lib/."""
-    for folder, files in {"bin": [dust], "lib": [LIB, Path(LIB).with_name("libdust-run.so")]}.items():
+    preloaded = [Path(LIB).with_name(name) for name in ("libdust-run.so", "libdust-data.so")]
+    for folder, files in {"bin": [dust], "lib": [LIB, *preloaded]}.items():
         (tmp_path / folder).mkdir()
         for file in files:
             shutil.copy(file, tmp_path / folder)
@@ -333,7 +334,7 @@ def test_an_installed_library_serves_the_programs_that_it_fits(installed, tmp_pa
     (tmp_path / "way.c").write_text('#include <stdio.h>\n#include <stdlib.h>\n'
                                     'int main(void) { return puts(getenv("LD_PRELOAD")) < 0; }\n')
     run("musl-gcc", tmp_path / "way.c", "-o", tmp_path / "way")
-    assert "libdust-run" not in run(installed, "run", "--", tmp_path / "way")
+    assert "libdust-data" not in run(installed, "run", "--", tmp_path / "way")
 
 
 @pytest.mark.parametrize("name, old, new", [

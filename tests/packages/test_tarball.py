@@ -51,10 +51,10 @@ def test_dust_run_refuses_a_folder_that_cannot_be_preloaded(unpacked, tmp_path):
 
 
 def test_dust_run_names_a_missing_library(unpacked):
-    (unpacked / "lib" / "libdust-run.so").unlink()
+    (unpacked / "lib" / "libdust-data.so").unlink()
     result = attempt(unpacked / "bin" / "dust", "run", "--", "echo", "ran without dust")
     assert (result.returncode, result.stdout) == (1, "")
-    assert "cannot find libdust-run.so" in result.stderr
+    assert "cannot find libdust-data.so" in result.stderr
 
 
 def test_header_and_pkg_config_file_build_a_program(unpacked, tmp_path):

@@ -38,7 +38,7 @@ READERS = {
     **{how: f'"$0" {how} data/app.db | cat > copy' for how in ("splice", "sendfile", "mmap", "sandbox", "header")},
     **{"static " + how: f'"$1" {how} data/app.db | cat > copy' for how in ("splice", "mmap", "header")},
 }
-WAYS = {"data": ["--data", "data"], "db": ["--db", "data/app.db"]}
+WAYS = {"data": ["--data", "data"], "db": ["--db", "data/app.db", "--trap", "none"]}  # that has no view
 SIZES = {"100kB": 100_000, "8MB": 8_000_000, "20MB": 20_000_000}
 
 

@@ -1,4 +1,4 @@
-"""In preload mode, dust stays in a child that is given an environment of its own."""
+"""Without the filter, dust stays in a child that is given an environment of its own."""
 import errno
 import os
 import re
@@ -10,7 +10,7 @@ import pytest
 
 import tool
 from cluster import PYTHON, ROOT, SLOW, address, child_env
-from test_file_calls import PATTERN, alone, rows, shell
+from test_file_calls import LIBRARY, PATTERN, alone, rows, shell
 
 CALLS = ["execve", "execvpe", "execle", "fexecve", "execveat", "SYS_execve", "SYS_execveat", "posix_spawn",
          "posix_spawnp", "execv", "execvp", "execl", "execlp", "system", "popen"]
@@ -22,13 +22,13 @@ def variables(output):
 
 
 def seen_by(*command, env=None):
-    return variables(tool.run("run", "--", *command, "/usr/bin/env", env=env))
+    return variables(tool.run("run", *LIBRARY, "--", *command, "/usr/bin/env", env=env))
 
 
 def test_every_call_keeps_dust(box):
     subprocess.run(["gcc", "-D_GNU_SOURCE", Path(__file__).with_name("start_child.c"), "-o", box.path("start")],
                    check=True)
-    output = alone(box, [], shell(f"""for call in {" ".join(CALLS)}; do
+    output = alone(box, LIBRARY, shell(f"""for call in {" ".join(CALLS)}; do
         put data/$call.db $call
         ./start $call "cat < 'data/$call.db' > copy; rm data/$call.db; echo \\$0 \\$OWN data/*; exit 7" || echo $?
         put copy writable; show copy
@@ -68,7 +68,7 @@ def test_a_child_without_dust():
 @pytest.mark.parametrize("between", [[], ["sh", "-c", '"$@"', "sh"]], ids=["directly", "shell"])
 def test_an_inner_dust_gets_the_token_and_only_the_options_that_it_was_given(box, between):
     inner = ["env", "-i", "DUST_TIMEOUT=7s", *between, tool.DUST, "run", "--", "env"]
-    seen = variables(alone(box, ["--lock", "app"], inner))
+    seen = variables(alone(box, [*LIBRARY, "--lock", "app"], inner))
     assert [name for name in seen if name.startswith("DUST_")] == ["DUST_TIMEOUT"]
     assert "LIBDUST_FENCE" in seen
 
@@ -79,8 +79,8 @@ def test_a_cluster_with_a_key(box, db, member):
     """With the last pattern, it is the child that creates the member. The child has no HOME."""
     os.mkdir(box.path("data"))
     tool.run("key", box.path("key"))
-    tool.run("run", "--db", db, "--bind", address(), "--keyfile", "~/key", "--", "env", "-i", *WRITE, cwd=box.dir,
-             env={"HOME": box.dir})
+    tool.run("run", *LIBRARY, "--db", db, "--bind", address(), "--keyfile", "~/key", "--", "env", "-i", *WRITE,
+             cwd=box.dir, env={"HOME": box.dir})
     assert rows(box.path("data/a.db")) == "member 1"
     assert os.path.exists(box.path(f"data/{member}-dust/key"))
 
@@ -90,13 +90,14 @@ def test_dust_in_a_folder_with_a_space(box):
     os.mkdir(box.path("my bin"))
     for file in [tool.DUST, *Path(tool.DUST).parent.glob("libdust*.so")]:
         shutil.copy(file, box.path("my bin"))
-    subprocess.run([box.path("my bin/dust"), "run", "--db", PATTERN, "--bind", address(), "--", "env", "-i",
-                    "LD_LIBRARY_PATH=/opt", *WRITE], cwd=box.dir, env=child_env(), check=True, timeout=60 * SLOW)
+    subprocess.run([box.path("my bin/dust"), "run", *LIBRARY, "--db", PATTERN, "--bind", address(), "--", "env",
+                    "-i", "LD_LIBRARY_PATH=/opt", *WRITE], cwd=box.dir, env=child_env(), check=True,
+                   timeout=60 * SLOW)
     assert rows(box.path("data/a.db")) == "member 1"
 
 
 def test_a_large_environment_after_vfork_does_not_pile_up():
-    tool.run("run", "--", PYTHON, "-c", """if True:
+    tool.run("run", *LIBRARY, "--", PYTHON, "-c", """if True:
         import subprocess
         own = {"V%d" % i: "" for i in range(10000)}
         def pages_after(children):
@@ -109,7 +110,7 @@ def test_a_large_environment_after_vfork_does_not_pile_up():
 
 
 def test_io_uring_is_refused():
-    output = tool.run("run", "--", PYTHON, "-c", """if True:
+    output = tool.run("run", *LIBRARY, "--", PYTHON, "-c", """if True:
         import ctypes
         io_uring_setup = 425
         libc = ctypes.CDLL(None, use_errno=True)

@@ -130,7 +130,7 @@ def test_without_the_view_only_the_systems_sqlite_can_write(site):
     m.commit()
     with pytest.raises(SqlError, match="CalledProcessError"):
         m.shell(f'{static_sqlite.python("debian")} -S -c "{WRITE}" own')
-    m.says("it needs the view")
+    m.says("because it has its own SQLite")
     assert list(m.databases()) == ["app.db"] and (m.data / "own").stat().st_size == 0
 
 

@@ -15,7 +15,8 @@ from data_machines import DataSite
 from process_tree import signal_all, tree
 from programs import dust_run, said, through_view
 
-WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
+LIBRARY = ["--trap", "none"]
+WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"], LIBRARY], ids=["system", "builtin", "library"])
 DATA = ["--data", "data", "--no-restart"]
 DATA_IN_VIEW = [*DATA, "--builtin-sqlite"]
 DATA_WAYS = pytest.mark.parametrize("way", [DATA, DATA_IN_VIEW], ids=["system", "builtin"])
@@ -346,7 +347,7 @@ def test_a_program_that_has_lost_its_lock_changes_nothing(box):
     alone(box, [], shell(PREPARE))
     fence = alone(box, ["--lock", "app"], ["sh", "-c", "echo $LIBDUST_FENCE"]).strip()
     script = f"export LIBDUST_FENCE={fence}\n" + "".join(f"{change} || echo refused\n" for change in CHANGES)
-    text = alone(box, ["--lock", "app"], shell(script), code=None)
+    text = alone(box, [*LIBRARY, "--lock", "app"], shell(script), code=None)  # a view has the token itself
     assert text.startswith("refused\n" * len(CHANGES)) and "lost its lock" in text, text
     assert_unchanged(box.dir)
 

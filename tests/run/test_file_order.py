@@ -329,7 +329,7 @@ def closes(program):
 
 @pytest.mark.parametrize("commits", [False, True])
 def test_the_watcher_dies(box, commits):
-    three, program = beside_first_member(box, "--restart")
+    three, program = beside_first_member(box, "--restart", "--trap", "none")
     watcher, = (pid for pid in tree(program.pid) if Path(f"/proc/{pid}/comm").read_text() == "dust-staging\n")
     signal_all([watcher], signal.SIGKILL)
     wait_until("it is gone", lambda: not is_running(watcher))

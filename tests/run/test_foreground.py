@@ -1,4 +1,4 @@
-"""A `dust run` that stays passes on signals, the terminal and the exit status, and takes its program with it."""
+"""`dust run` passes on signals, the terminal and the exit status, and takes its program with it."""
 import os
 import pty
 import select
@@ -17,11 +17,12 @@ from programs import dust_run, said
 VIEW = ["--builtin-sqlite", "--"]
 WRITER = """
 #include <sqlite3.h>
+#include <unistd.h>
 int main(int argc, char **argv)
 {
     sqlite3 *db;
     return sqlite3_open(argv[1], &db) != 0 ||
-           sqlite3_exec(db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)", 0, 0, 0) != 0;
+           sqlite3_exec(db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)", 0, 0, 0) != 0 || (argc > 2 && pause());
 }
 """
 
@@ -44,16 +45,53 @@ def test_a_program_with_its_own_sqlite_needs_no_flag(box, own_sqlite, flags):
     assert tool.sql(box.path("app.db"), "SELECT x, dust_id() FROM t") == [[1, 1]]
 
 
-def test_behind_a_script_it_is_told_the_flag(box, own_sqlite):
-    output = tool.run("run", "--db", "app.db", "--bind", address(), "--", "sh", "-c", own_sqlite() + " app.db",
-                      cwd=box.dir, code=1)
-    assert "app.db is read-only" in output and "--builtin-sqlite" in output
+@pytest.mark.parametrize("flags", [[], ["-static"]], ids=["dynamic", "static"])
+def test_a_program_behind_a_script_is_replicated(box, own_sqlite, flags):
+    first = address()
+    os.mkdir(box.path("a"))
+    os.mkdir(box.path("b"))
+    run = dust_run(box, "--db", "./a/*.db", "--bind", first, "--", "sh", "-c",
+                   own_sqlite(*flags) + " a/app.db && echo committed >&2; exec cat")
+    said(run, "committed")
+    assert tool.run("run", "--db", "./b/*.db", "--bind", address(), "--join", first, "--role", "standby", "--",
+                    "sqlite3", "b/app.db", "SELECT x FROM t", cwd=box.dir) == "1\n"
+
+
+def without_filter(how, *arguments):
+    """An outer filter takes the only listener that a process can have."""
+    if how == "flag":
+        return ["--trap", "none", *arguments]
+    return ["--", tool.DUST, "run", *arguments]
+
+
+@pytest.mark.parametrize("how, db", [("flag", "app.db"), ("flag", "./*.db"), ("machine", "./*.db")])
+def test_without_the_filter_the_write_of_another_sqlite_fails(box, own_sqlite, how, db):
+    arguments = without_filter(how, "--db", db, "--bind", address(), "--", "sh", "-c", own_sqlite() + " app.db")
+    output = tool.run("run", *arguments, cwd=box.dir, code=1)
+    assert "app.db, because it has its own SQLite" in output
+    assert plain(box.path("app.db"), "SELECT * FROM sqlite_schema") == []
+
+
+@pytest.mark.parametrize("how", ["flag", "machine"])
+@pytest.mark.parametrize("rest", ["", "and stays"], ids=["short", "long"])
+def test_without_the_filter_a_static_writer_is_stopped(box, own_sqlite, how, rest):
+    script = f"{own_sqlite('-static')} app.db {rest}; true"
+    arguments = without_filter(how, "--db", "./*.db", "--bind", address(), "--restart", "--", "sh", "-c", script)
+    assert "app.db was written without dust" in tool.run("run", *arguments, cwd=box.dir, code=1)
+
+    tool.run("run", "--db", "./*.db", "--", "true", cwd=box.dir)
+    assert tool.sql(box.path("app.db"), "SELECT dust_id()") == [[1]]
+
+
+def test_the_sockets_of_systemd_are_for_the_program():
+    script = 'LISTEN_PID=$$ WATCHDOG_PID=1 exec "$0" run -- sh -c \'echo $((LISTEN_PID - $$)) $WATCHDOG_PID\''
+    assert subprocess.check_output(["sh", "-c", script, tool.DUST], env=child_env(), timeout=60 * SLOW) == b"0 1\n"
 
 
 @pytest.mark.skipif(os.geteuid() != 0, reason="needs root")
 def test_it_needs_no_privilege(own_sqlite):
     with tempfile.TemporaryDirectory() as folder:
-        for name in tool.DUST, LIB, LIB.replace(".so", "-retry.so"), own_sqlite("-static"):
+        for name in tool.DUST, LIB, LIB.replace(".so", "-data.so"), own_sqlite("-static"):
             shutil.copy(name, folder)
         shutil.chown(folder, "nobody")
         subprocess.run(["./dust", "run", "--db", "app.db", "--bind", address(), "--lock", "app", "--",

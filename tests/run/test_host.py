@@ -8,7 +8,7 @@ import pytest
 
 import tool
 from cluster import Process, address, wait_until
-from process_tree import is_running, tree
+from process_tree import tree
 from programs import said
 
 FORMS = pytest.mark.parametrize("form", ["serve", "run", "run --lock app", "run --builtin-sqlite"])
@@ -68,15 +68,3 @@ def test_a_lock_and_services_take_two_processes_besides_the_program(box):
                Path("/proc/%d/comm" % tree(running.pid)[2]).read_text() == "cat\n")
     assert tool.status(path)["host_pid"] == running.pid
     assert running.end() == 0
-
-
-def test_the_archive_outlasts_the_monitor(box):
-    path, url = box.path("a.db"), "file://" + box.path("archive")
-    running = host(box, "run", path, "--bind", address(), "--archive", url)
-    said(running, "is complete")
-    host_process = tool.status(path)["host_pid"]
-    os.kill(int(Path("/proc/%d/stat" % host_process).read_text().rpartition(")")[2].split()[1]), signal.SIGKILL)
-    tool.sql(path, "CREATE TABLE afterwards(x)")
-    wait_until("it is archived", lambda: "afterwards" in tool.run("history", url))
-    running.end()
-    wait_until("the host process has gone", lambda: not is_running(host_process))

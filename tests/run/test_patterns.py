@@ -1,11 +1,10 @@
 """Which member the files of a pattern belong to, and when that member runs."""
 import os
-from pathlib import Path
 
 import pytest
 
 import tool
-from cluster import PYTHON, SLOW, Process, address, plain, wait_until
+from cluster import Process, address, plain, wait_until
 from programs import said
 
 WAYS = pytest.mark.parametrize("way", [[], ["--builtin-sqlite"]], ids=["system", "builtin"])
@@ -105,23 +104,3 @@ def test_files_at_any_depth_are_imported_or_named(box, way):
         plain(box.path("storage/" + name), "CREATE TABLE t(x)")
     output = tool.run("run", "--db", PATTERN, "--bind", address(), *way, "--", "true", cwd=box.dir, code=None)
     assert names(box.path("storage")) == [deep] and output.count("too.db was not imported") == 1
-
-
-def test_a_member_that_another_process_has_begun_to_create_is_left_alone(box):
-    """The monitor's search for members finds its data directory, which is still empty."""
-    for name in "app-a.db", "app-d.db":  # with several, none is the plan's member
-        tool.run("start", box.path(name), "--bind", address())
-    create(box, ["--bind", address()], "other.db", pattern="other.db")
-    run = Process(box, [tool.DUST, "run", "--db", "*/app-*.db", "--", PYTHON, "-c",
-                        "import sqlite3, sys; c = sqlite3.connect('app-a.db'); c.execute('CREATE TABLE t(x)'); "
-                        "print('up', file=sys.stderr, flush=True); sys.stdin.read()"])
-    said(run, "up")
-    Path(box.path("app-b.db")).touch()
-    os.mkdir(box.path("app-b.db-dust"))
-    for suffix in ("", "-dust"):  # when this member runs, a search has passed over both
-        os.rename(box.path("other.db" + suffix), box.path("app-c.db" + suffix))
-    wait_until("the complete member runs", lambda: os.path.exists(box.path("app-c.db-dust/socket")))
-    run.p.stdin.close()
-    assert run.p.wait(60 * SLOW) == 0
-    assert os.listdir(box.path("app-b.db-dust")) == []
-    assert names(box.path("app-a.db")) == ["app-a.db"]

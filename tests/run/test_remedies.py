@@ -29,7 +29,7 @@ from test_in_container import CONTAINER
 TABLE = {}
 BLINDING = {"offline", "waiting", "no_leader"}  # with these, the doctor cannot see the others
 ONLY_WITH_DATA = {"fewer_voters", "fewer_machines", "fewer_archives", "archive_history_lost", "empty_directory"}
-WITHOUT_DATA = {"plain_database", "own_sqlite", "dropped_copies", "local_databases"}  # they are about --db
+WITHOUT_DATA = {"plain_database", "dropped_copies", "local_databases"}  # they are about --db
 WITH_SYSTEMD = {"not_at_boot", "unit_changed"}  # tests/packages/test_setup_meaning.py has them
 HEALTH = "--health 'test ! -e sick'"
 FILES = "--files uploads"
@@ -624,16 +624,6 @@ def database_outside_the_pattern(site):
                   after=lambda: m.rerun(db=site.db + ":data/chat.sqlite"))
 
 
-OWN_SQLITE = """
-#include <sqlite3.h>
-int main(void)
-{
-    sqlite3 *db;
-    sqlite3_open("data/app.db", &db);
-    sqlite3_busy_timeout(db, 20000);
-    return sqlite3_exec(db, "CREATE TABLE IF NOT EXISTS own(x)", 0, 0, 0);
-}
-"""
 CONFLICTS = """
 import sqlite3
 a, b = (sqlite3.connect("data/app.db", isolation_level=None, timeout=20) for _ in "ab")
@@ -655,16 +645,6 @@ def rerun_until_done(m, flags):
     (m.folder / "done.log").unlink(missing_ok=True)
     m.run(flags)
     wait_until("the program has done its work", (m.folder / "done.log").exists)
-
-
-@row("own_sqlite")
-def own_sqlite_behind_a_script(site):
-    m, = site
-    subprocess.run(["gcc", "-xc", "-", "-o", m.folder / "own", "-l:libsqlite3.a", "-lm"], input=OWN_SQLITE, text=True,
-                   check=True)
-    (m.folder / "work").write_text("./own && touch done.log")
-    site.start_programs()
-    return Remedy(m, says="add --builtin-sqlite", after=lambda: rerun_until_done(m, "--builtin-sqlite"))
 
 
 @row("outside_program")

@@ -63,6 +63,17 @@ def test_the_root_is_what_the_patterns_begin_with(box, pattern, root):
     assert names(box.path(root)) == [os.path.relpath(name, root) for name in ["a/b/y.db", "a/x.db"]]
 
 
+def test_a_program_that_hosts_the_member_checkpoints_and_drops_databases(box):
+    """Without --db, the member runs in the program. The view has to tell the member's calls from the program's."""
+    files = ["storage/a.db", "storage/b.db", "storage/c.db"]
+    write(box, ["--bind", address()], *files)
+    program = WRITER + "import os; os.unlink('storage/b.db')"
+    tool.run("run", "--", PYTHON, "-c", program, *files, cwd=box.dir)
+    assert not list(Path(box.path("storage")).glob("*-journal"))
+    assert names(box.path("storage")) == ["a.db", "c.db"]
+    assert plain(box.path("storage/a.db"), "SELECT count(*) FROM t") == [(2,)]
+
+
 @LIBRARIES
 def test_a_joining_machine_brings_its_own_files(box, way):
     os.mkdir(box.path("first"))

@@ -325,7 +325,7 @@ def test_the_lock_leaves_a_slow_disk(box):
         return {"LD_PRELOAD": ":".join(filter(None, [os.environ.get("DUST_PRELOAD"), PRELOAD])),
                 "FAULTS_DIR": f"{m.folder}/", "FAULTS_CONTROL": f"{m.folder}.control"}
 
-    machines = three(box, *URL, env=env)
+    machines = three(box, *URL, "--trap", "none", env=env)  # beside that library, the filter would mean the view
     with open(f"{machines[0].folder}.control", "r+b") as file:
         os.pwrite(file.fileno(), struct.pack("<i", 400), FLUSH_MS_AT)
     wait_until("the lock moves", lambda: starts(box)[1:], 60)

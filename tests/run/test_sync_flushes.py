@@ -133,11 +133,14 @@ def test_many_flushes_that_wait_hold_up_no_other_call_in_the_view(box):
     assert len(holder.stored()) == 80
 
 
+LIBRARY = ["--trap", "none"]  # without the view, the program itself sends the request for a flush
+
+
 def test_no_flush_of_the_program_passes_once_dust_run_has_died(box):
-    holder = start(box)
+    holder = start(box, *LIBRARY)
     variables = holder.run.py("import os; result = dict(os.environ)")
     leftover = box.worker("leftover", load=False, env=variables)
-    second = holder.second_program()
+    second = holder.second_program(*LIBRARY)
     path = str(holder.data / "f")
     assert leftover.py(FLUSH, path) == 0
     holder.kill()
@@ -161,9 +164,9 @@ FLUSH_WITHOUT_DESCRIPTORS = """
 
 
 def test_a_flush_that_cannot_be_sent_for_lack_of_descriptors_fails(box):
-    holder = start(box)
+    holder = start(box, *LIBRARY)
     assert holder.run.py(FLUSH_WITHOUT_DESCRIPTORS, "data/f") == [errno.EIO, errno.EIO]
-    assert holder.second_program().py(FLUSH_WITHOUT_DESCRIPTORS, "data/g") == [errno.EIO, errno.EIO]
+    assert holder.second_program(*LIBRARY).py(FLUSH_WITHOUT_DESCRIPTORS, "data/g") == [errno.EIO, errno.EIO]
     assert holder.run.py(FLUSH_WITHOUT_DESCRIPTORS, "outside")[0] == 0
 
 

@@ -7,7 +7,7 @@ import pytest
 
 from cluster import PYTHON
 from process_tree import tree
-from test_file_calls import PATTERN, WAYS, Three, alone, rows, shell, without_dust
+from test_file_calls import LIBRARY, PATTERN, WAYS, Three, alone, rows, shell, without_dust
 from test_handover import as_nobody
 from test_opens import build
 from test_other_user import NOBODY
@@ -124,7 +124,8 @@ def test_an_archive_does_not_bring_back_dusts_files(box, way, run):
 def test_an_old_sqlite_opens_only_other_files(box):
     subprocess.run(["gcc", "-shared", "-fPIC", "-xc", "-", "-o", box.path("old.so")], check=True, text=True,
                    input="int sqlite3_libversion_number(void) { return 3015002; }")
-    output = alone(box, [], shell("""put data/a.db a; ln -s data/a.db link; export LD_PRELOAD="$LD_PRELOAD:$PWD/old.so"
+    output = alone(box, LIBRARY, shell("""put data/a.db a; ln -s data/a.db link
+        export LD_PRELOAD="$LD_PRELOAD:$PWD/old.so"
         put other.db other; show other.db; tables :memory:
         for name in data/a.db data/new.db link 'file:data/a.db?mode=ro'; do tables $name 2>&1 || echo failed; done
         sqlite3 other.db "ATTACH 'data/new.db' AS new" 2>&1 || echo failed; ls data"""))

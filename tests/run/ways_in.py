@@ -8,16 +8,13 @@ import urllib.parse
 import urllib.request
 
 import tool
-from cluster import LIB, PYTHON, SLOW, Dead, SqlError, address, wait_until
+from cluster import LIB, SLOW, Dead, SqlError, address, wait_until
 from machines import Machine
 
 APP = "app.db"
 SERVICES = ["archive", "archive_interval", "changes", "webhook"]
 OF_A_CONNECTION = ["consistency", "transactions"]
 FLAG_ONLY = ["lock"]
-# A parent that adopts orphans (PR_SET_CHILD_SUBREAPER), so that the monitor of `dust run` stays among its descendants.
-ADOPTING = [PYTHON, "-Sc", "import ctypes, os, sys; ctypes.CDLL(None).prctl(36, 1, 0, 0, 0); "
-            "sys.exit(os.spawnv(os.P_WAIT, sys.argv[1], sys.argv[1:]))"]
 
 
 class Refused(Exception):
@@ -102,7 +99,7 @@ class Program(WayIn):
     def run_under_dust(self, *more):
         parameters, options = split(self.options, OF_A_CONNECTION if self.form == "URI" else [])
         flags, env = self.command_line({**self.scope(), **options})
-        self.run_program([*ADOPTING, tool.DUST, "run", *more, *flags, "--"], env, parameters)
+        self.run_program([tool.DUST, "run", *more, *flags, "--"], env, parameters)
 
     def is_up(self):
         return self.first_answer.done() and self.first_answer.exception() is None
@@ -188,7 +185,7 @@ class UnderData(Program):
         if self.is_holder():
             self.program = self.supervised
         else:
-            self.second = self.second or self.spawn_worker(*ADOPTING, tool.DUST, "run", "--")
+            self.second = self.second or self.spawn_worker(tool.DUST, "run", "--")
             self.program = self.second
         super().connect(*args, **options)
 

@@ -24,7 +24,11 @@ enum log_level { LOG_LEVEL_INFO, LOG_LEVEL_WARNING, LOG_LEVEL_ERROR };
 #define OUTSIDE_DATA                                                                                                   \
     "%s is not replicated, because it is outside the directory of --data, or excluded. A failover loses it"
 
-/* For vfs/util/refusals.h, in the log and in the doctor's findings. */
+/* The remedy for a program whose SQLite dust cannot reach. */
+#define NEEDS_FILTER                                                                                                   \
+    "Only the system's libsqlite3 can write without dust's seccomp filter. That needs Linux 5.19 and libseccomp, no "  \
+    "outer `dust run` or sandbox in its way, and no --trap none"
+
 /* Print "dust: …" to stderr. Returns `code`. */
 int complain(int code, const char *fmt, ...) __attribute__((format(printf, 2, 3)));
 

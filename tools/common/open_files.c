@@ -10,6 +10,7 @@
 #include "vfs/util/tree.h"
 
 #define SOCKET_PREFIX "socket:["
+#define FLAGS_LABEL "flags:"
 #define EPHEMERAL_PORT_MIN 32768U
 #define STATE_LISTEN "0A"
 #define READS_PER_CHANGE 5U
@@ -35,12 +36,59 @@ void open_files_visit(pid_t pid, open_file_fn visit, void *ctx)
     }
 }
 
+struct family {
+    pid_t processes[PROCESSES_MAX];
+    unsigned n_processes;
+};
+
+/* Adds the children of a process to the family. The kernel lists a child under the thread that has started it. */
+static void add_children(struct family *f, pid_t pid)
+{
+    char path[64 + NAME_MAX], *word = NULL;
+    size_t size = 0;
+
+    snprintf(path, sizeof path, "/proc/%d/task", (int)pid);
+    for (struct dir_reader d = {.stream = opendir(path)}; dir_read(&d, true);) {
+        FILE *children;
+
+        snprintf(path, sizeof path, "/proc/%d/task/%s/children", (int)pid, d.name);
+        children = fopen(path, "re");
+        while (children != NULL && f->n_processes < PROCESSES_MAX && getdelim(&word, &size, ' ', children) > 0) {
+            f->processes[f->n_processes++] = (pid_t)strtol(word, NULL, 10);
+        }
+        stream_close(children);
+    }
+    free(word);
+}
+
+void open_files_visit_tree(pid_t pid, open_file_fn visit, void *ctx)
+{
+    struct family family = {.processes = {pid}, .n_processes = 1};
+
+    /* The list grows while it is walked, and so covers the descendants. */
+    for (unsigned i = 0; i < family.n_processes; i++) {
+        open_files_visit(family.processes[i], visit, ctx);
+        add_children(&family, family.processes[i]);
+    }
+}
+
+int open_files_flags(const char *link)
+{
+    char path[64 + NAME_MAX], text[128] = "";
+    const char *flags;
+
+    snprintf(path, sizeof path, "/proc/%d/fdinfo%s", (int)open_files_process(link), strrchr(link, '/'));
+    (void)fd_read_start(path, 0, text, sizeof text - 1);
+    flags = strstr(text, FLAGS_LABEL);
+    return flags != NULL ? (int)strtol(flags + strlen(FLAGS_LABEL), NULL, 8) : 0;
+}
+
 /* ---- ports ---- */
 
 struct search {
-    pid_t processes[PROCESSES_MAX];
+    pid_t process;
     uint64_t inodes[SOCKETS_MAX], checksum;
-    unsigned n_processes, n_sockets, n_descriptors;
+    unsigned n_sockets, n_descriptors;
     bool listens[EPHEMERAL_PORT_MIN];
 };
 
@@ -56,33 +104,13 @@ static bool note_socket(void *ctx, const char *link, const char *target)
     return ++s->n_descriptors < DESCRIPTORS_MAX;
 }
 
-/* Adds the children of a process to the search. The kernel lists a child under the thread that has started it. */
-static void add_children(struct search *s, pid_t pid)
-{
-    char path[64 + NAME_MAX], *word = NULL;
-    size_t size = 0;
-
-    snprintf(path, sizeof path, "/proc/%d/task", (int)pid);
-    for (struct dir_reader d = {.stream = opendir(path)}; dir_read(&d, true);) {
-        FILE *children;
-
-        snprintf(path, sizeof path, "/proc/%d/task/%s/children", (int)pid, d.name);
-        children = fopen(path, "re");
-        while (children != NULL && s->n_processes < PROCESSES_MAX && getdelim(&word, &size, ' ', children) > 0) {
-            s->processes[s->n_processes++] = (pid_t)strtol(word, NULL, 10);
-        }
-        stream_close(children);
-    }
-    free(word);
-}
-
 /* Notes the ports on which the search's sockets listen, from one of the kernel's TCP tables. */
 static void read_socket_table(struct search *s, const char *name)
 {
     char line[256], port[5], state[3], inode[21];
     FILE *table;
 
-    snprintf(line, sizeof line, "/proc/%d/net/%s", (int)s->processes[0], name);
+    snprintf(line, sizeof line, "/proc/%d/net/%s", (int)s->process, name);
     table = fopen(line, "re");
     while (table != NULL && fgets(line, sizeof line, table) != NULL) {
         unsigned long number;
@@ -123,13 +151,8 @@ void ports_update(struct ports *ports, pid_t pid)
     if (s == NULL) {
         return;
     }
-
-    /* The list grows while it is walked, and so covers the descendants. */
-    s->processes[s->n_processes++] = pid;
-    for (unsigned i = 0; i < s->n_processes; i++) {
-        open_files_visit(s->processes[i], note_socket, s);
-        add_children(s, s->processes[i]);
-    }
+    s->process = pid;
+    open_files_visit_tree(pid, note_socket, s);
 
     /* The kernel takes milliseconds for its tables. So they are read when the sockets have changed, and a few times more, because a
      * socket may not have been listening yet. */

@@ -13,7 +13,13 @@
 typedef bool (*open_file_fn)(void *ctx, const char *link, const char *target);
 void open_files_visit(pid_t pid, open_file_fn visit, void *ctx);
 
-/* The same for so many other processes, from the highest id down. The second function tells whose a `link` is. */
+/* The same for a process and its first 63 descendants. False ends the visit of one process. */
+void open_files_visit_tree(pid_t pid, open_file_fn visit, void *ctx);
+
+/* Returns the flags with which the descriptor was opened, or 0. */
+int open_files_flags(const char *link);
+
+/* The same as the first for so many other processes, from the highest id down. The second function tells whose a `link` is. */
 void open_files_visit_newest(int n_processes, open_file_fn visit, void *ctx);
 pid_t open_files_process(const char *link);
 

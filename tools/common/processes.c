@@ -49,12 +49,29 @@ bool process_descends_from(pid_t pid, pid_t ancestor)
     return pid == ancestor;
 }
 
+bool process_lacks_library(pid_t pid, const char *name)
+{
+    char line[PATH_MAX];
+    bool has_it = false, is_whole = false;
+    FILE *maps;
+
+    snprintf(line, sizeof line, "/proc/%d/maps", (int)pid);
+    maps = fopen(line, "re");
+    if (maps == NULL) {
+        return false;
+    }
+    while (fgets(line, sizeof line, maps) != NULL) {
+        has_it = has_it || strstr(line, name) != NULL || strstr(line, "-dust/pages") != NULL;
+        is_whole = is_whole || strstr(line, "[stack]") != NULL; /* the list ends early if the process does */
+    }
+    fclose(maps);
+    return is_whole && !has_it;
+}
+
 bool process_lacks_dust(pid_t pid)
 {
     char line[PATH_MAX];
-    bool has_dust = false, is_whole = false;
     pid_t above = pid;
-    FILE *maps;
 
     for (unsigned depth = 0; above > 0 && depth < DEPTH_MAX; depth++, above = parent_of(above)) {
         read_stat(above, line);
@@ -62,17 +79,7 @@ bool process_lacks_dust(pid_t pid)
             return false;
         }
     }
-    snprintf(line, sizeof line, "/proc/%d/maps", (int)pid);
-    maps = fopen(line, "re");
-    if (maps == NULL) {
-        return false;
-    }
-    while (fgets(line, sizeof line, maps) != NULL) {
-        has_dust = has_dust || strstr(line, "/libdust") != NULL || strstr(line, "-dust/pages") != NULL;
-        is_whole = is_whole || strstr(line, "[stack]") != NULL; /* the list ends early if the process does */
-    }
-    fclose(maps);
-    return is_whole && !has_dust;
+    return process_lacks_library(pid, "/libdust");
 }
 
 void process_command(pid_t pid, char out[PROCESS_COMMAND_SIZE])

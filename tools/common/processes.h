@@ -24,6 +24,9 @@ bool process_has_default_action(pid_t pid, int number);
 
 bool process_descends_from(pid_t pid, pid_t ancestor);
 
+/* Is it certain that the process has neither a member's page store nor a library with this in its path? */
+bool process_lacks_library(pid_t pid, const char *name);
+
 /* Is it certain that the process neither has dust's library, nor is the command or one of its descendants? */
 bool process_lacks_dust(pid_t pid);
 

@@ -98,9 +98,6 @@ static int carry_out(char **argv, struct helper_answer *answer)
         return settle_closed_file(&rules, path);
     case HELPER_SETTLE:
         return settle_before(&rules, (enum pending_event)number, path);
-    case HELPER_EXIT:
-        settle_at_exit(&rules);
-        return 0;
     case HELPER_SNAPSHOT:
         return take_snapshot(&rules, path, number != 0 ? number : INT64_MAX, answer);
     case HELPER_CHECKPOINT:

@@ -27,8 +27,7 @@ enum helper_operation {
     HELPER_TRUNCATE = 't',  /* … the size */
     HELPER_OVERWRITE = 'o', /* … the flags of the open. It answers with a descriptor */
     HELPER_CLOSED = 'c',
-    HELPER_SETTLE = 's', /* the number is an event of pending.h */
-    HELPER_EXIT = 'e',
+    HELPER_SETTLE = 's',   /* the number is an event of pending.h */
     HELPER_SNAPSHOT = 'p', /* … the size above which the answer, a descriptor, is of an unfinished one; or 0 */
     HELPER_CHECKPOINT = 'k',
 };

@@ -100,6 +100,16 @@ bool names_may_be_any(const char *patterns)
     return patterns == NULL || data_scope_is_set();
 }
 
+/* SQLite opens its files by short absolute paths, and with O_CLOEXEC or O_NOFOLLOW. */
+bool names_creates_journal(const char *path, int flags)
+{
+    if ((flags & (O_ACCMODE | O_CREAT | O_TRUNC)) != (O_RDWR | O_CREAT) || (flags & (O_CLOEXEC | O_NOFOLLOW)) == 0) {
+        return false;
+    }
+    return path != NULL && path[0] == '/' && strlen(path) <= DATABASE_PATH_MAX &&
+           path[names_without_journal(path)] != '\0';
+}
+
 /* Whoever copies a journal truncates it, or only writes. SQLite has passed O_NOFOLLOW since version 3.31. */
 bool names_is_journal_of_plain_file(const char *path, int flags)
 {

@@ -34,6 +34,9 @@ bool names_is_journal(const char *path);
 /* The length of the name without "-journal" or "-wal". */
 size_t names_without_journal(const char *name);
 
+/* Does this open look like SQLite creating a journal or a WAL? `path` may be NULL. */
+bool names_creates_journal(const char *path, int flags);
+
 /* Is a file at this path meant to be a database, because the patterns match it? */
 bool names_is_wanted(const char *patterns, const char *path);
 

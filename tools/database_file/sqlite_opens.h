@@ -17,7 +17,7 @@
 /* For a lock on a snapshot. It takes the database's path. */
 #define TAKEN_FOR_COPIER                                                                                               \
     "%s cannot be locked, because dust took the program that opened it for one that copies the file. It would miss "   \
-    "later commits. Use SQLite 3.31 or later with its usual VFS, and `dust run --builtin-sqlite`"
+    "later commits. Use SQLite 3.31 or later with its usual VFS, and no --trap none"
 
 enum opener {
     OPENER_OTHER,

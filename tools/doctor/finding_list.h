@@ -52,7 +52,6 @@
     X(CHECK_PROGRAM_RESTARTS, "program_restarts")                                                                      \
     X(CHECK_PLAIN_DATABASE, "plain_database")                                                                          \
     X(CHECK_LOCAL_DATABASES, "local_databases")                                                                        \
-    X(CHECK_OWN_SQLITE, "own_sqlite")                                                                                  \
     X(CHECK_UNKNOWN_SQLITE, "unknown_sqlite")                                                                          \
     X(CHECK_ATTACHED_DATABASES, "attached_databases")                                                                  \
     X(CHECK_OUTSIDE_PROGRAM, "outside_program")                                                                        \

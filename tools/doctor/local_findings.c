@@ -1,15 +1,18 @@
 #include "tools/doctor/local_findings.h"
 
 #include <stdio.h>
+#include <string.h>
 #include <sys/file.h>
 
 #include "raft/identity/database_name.h"
+#include "raft/identity/matches.h"
 #include "raft/identity/root.h"
+#include "raft/identity/start_record.h"
 #include "tools/common/container_layer.h"
 #include "tools/common/dropped_copies.h"
+#include "tools/common/importable.h"
 #include "tools/common/local_files.h"
 #include "tools/common/open_files.h"
-#include "tools/common/plain_files.h"
 #include "tools/common/processes.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/sync_status.h"
@@ -20,11 +23,14 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/disk_room.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/file_tests.h"
+#include "vfs/util/placeholder.h"
 #include "vfs/util/refusals.h"
 
 #define FULL_BYTES 65536U
 #define DROPPED_SEVERAL 3 /* docs/doctor.md lists it */
 #define DROPPED_SEARCH_MS 1000U
+#define PLAIN_FILES_MAX 10U
 
 /* Decides whether a directory gets a --files in the advice. That flag refuses the root, and a directory within
  * another. */
@@ -77,8 +83,9 @@ static void add_local_databases(struct exam *x, const struct local_member *m, en
                                       "resume`. If it is only a cache, name it "
                                       "in --files-exclude. To see what is replicated:";
     static const char pattern_remedy[] =
-        "A failover loses them, or their last commits if --files copies them. " USE_DATA
-        ". Or change --db (DUST_DB) to match them. In a container, mount the volume there. To keep a cache on "
+        "A failover loses them, or their last commits if --files copies them. Use `dust run --data DIR` in place of "
+        "--db and "
+        "--files. Or change --db (DUST_DB) to match them. In a container, mount the volume there. To keep a cache on "
         "this machine, name it in --files-exclude, or put it in a directory `cache` outside --files. To see "
         "what is replicated:";
     bool has_data_flag = local_files_has_data_flag(m->first);
@@ -115,10 +122,100 @@ static void check_local_databases(
     add_local_databases(x, m, FINDING_ADVICE, others);
 }
 
-static void add_plain_file(void *out, struct plain_file file)
+struct plain_search {
+    struct exam *x;
+    const char *first;
+    char *pattern;
+    char *found[PLAIN_FILES_MAX];
+    unsigned n_found;
+};
+
+/* Returns the shell command that makes dust replicate the file. A file in the place of a placeholder cannot be imported, so
+ * it is put back, once SQLite has merged its WAL or journal. */
+static char *command_to_replicate(const struct plain_search *s, const char *path)
 {
-    findings_add(out, (struct finding){FINDING_CRITICAL, CHECK_PLAIN_DATABASE, 0, say(PLAIN_FILE_PROBLEM, file.path),
-                          say(PLAIN_FILE_CAUSE ". %s", plain_files_remedy(file.path)), say("%s", file.command)});
+    char *word = shell_word(path), *command;
+
+    if (placeholder_exists(path)) {
+        command = say("sqlite3 %s 'PRAGMA journal_mode=DELETE' && mv %s %s.plain && dust run --db %s -- mv %s.plain %s",
+            word, word, word, word, word, word);
+    } else {
+        char *member = is_directory_member(s->first) ? NULL : say(" --member %z", shell_word(s->first));
+
+        command = say("dust run --db %z%z -- true", shell_word(s->pattern), member);
+    }
+    sqlite3_free(word);
+    return command;
+}
+
+static bool is_found_already(const struct plain_search *s, const char *path)
+{
+    for (unsigned i = 0; i < s->n_found; i++) {
+        if (s->found[i] != NULL && strcmp(s->found[i], path) == 0) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static bool add_if_plain(void *ctx, const char *path)
+{
+    struct plain_search *s = ctx;
+    bool displaces_member = placeholder_exists(path);
+    bool is_plain = (displaces_member || is_importable(path)) && file_has_sqlite_header(path);
+
+    if (!is_plain || is_found_already(s, path)) {
+        return false;
+    }
+    s->found[s->n_found++] = say("%s", path);
+    findings_add(s->x->out,
+        (struct finding){FINDING_CRITICAL, CHECK_PLAIN_DATABASE, 0,
+            say("%s matches --db, but is a plain SQLite file that is not replicated", path),
+            say("A program has written it without dust. Stop that program, and from now on start it under `dust run`. "
+                "%s",
+                displaces_member
+                    ? "Before that, move the file away, or replace the database's content with it on all members:"
+                    : "To import the file once the program has stopped:"),
+            command_to_replicate(s, path)});
+    return s->n_found == PLAIN_FILES_MAX;
+}
+
+static void search_patterns(struct plain_search *s, const struct start_record *record)
+{
+    const char *line = record->field[START_DB];
+
+    while (*line != '\0' && s->n_found < PLAIN_FILES_MAX) {
+        size_t length = strcspn(line, "\n");
+
+        s->pattern = say("%s/%.*s", record->field[START_HOME], (int)length, line);
+        if (s->pattern != NULL) {
+            matches_visit_files(s->pattern, REACH_PATTERNS, add_if_plain, s);
+        }
+        sqlite3_free(s->pattern);
+        line += length + strspn(line + length, "\n");
+    }
+}
+
+/* Reports the plain SQLite files that match the patterns of a running `dust run`. A stopped one imports them at its start. */
+static void check_plain_files(struct exam *x, const char *first)
+{
+    struct start_records *records = sqlite3_malloc(sizeof *records);
+    struct plain_search search = {.x = x, .first = first};
+    struct start_record record;
+
+    if (records == NULL) {
+        return;
+    }
+    start_records_load(DATA_DIR(first), records);
+    for (size_t offset = 0; start_records_next(records, &offset, &record);) {
+        if (start_record_has(&record, START_STATE, START_ALIVE)) {
+            search_patterns(&search, &record);
+        }
+    }
+    for (unsigned i = 0; i < search.n_found; i++) {
+        sqlite3_free(search.found[i]);
+    }
+    sqlite3_free(records);
 }
 
 /* Reports each kind of refused write that has been recorded in the member's data directory. */
@@ -257,7 +354,7 @@ void findings_of_local_files(const char *path, const struct local_member *m, str
     struct sync_summary replicated = sync_status_sum(first);
 
     local_files_list(first, replicated.directories, &files);
-    plain_files_visit(first, add_plain_file, out);
+    check_plain_files(&x, first);
     check_refusals(&x, first);
     check_outsiders(&x, first);
     check_dropped_copies(&x, first);

@@ -12,8 +12,6 @@
     "database and its journals on one machine, where a failover loses them"
 
 static const struct refusal_text texts[REFUSAL_KINDS] = {
-    [REFUSAL_OWN_SQLITE] = {CHECK_OWN_SQLITE, "The program cannot write to %s, because it uses its own copy of SQLite",
-        USE_DATA ". Or add --builtin-sqlite to `dust run`. Do so on every member"},
     [REFUSAL_CONFLICT] = {CHECK_WRITE_CONFLICTS, CONFLICTS,
         "Add --transactions auto to `dust run`, or have the program use BEGIN IMMEDIATE"},
     [REFUSAL_CONFLICT_IN_VIEW] = {CHECK_WRITE_CONFLICTS, CONFLICTS,

@@ -5,8 +5,6 @@
 #include "tools/doctor/finding_list.h"
 #include "vfs/util/refusals.h"
 
-#define USE_DATA "Use `dust run --data DIR` in place of --db and --files, which finds the databases with any SQLite"
-
 struct refusal_text {
     enum finding_check check;
     const char *problem; /* a format for the database's path */

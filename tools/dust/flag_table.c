@@ -152,17 +152,15 @@ static const struct flag own_flags[] = {
     {"--db", "PATTERN", "run", COMMAND(TEXT, db), .variable = "DUST_DB", .separator = ":",
         .help = "databases to replicate: globs separated by ':'",
         .more = "[One member](applications.md#several-databases) holds all files that match. "
-                "Without it, `run` creates no new members, and warns if `--bind` is given. `run` "
-                "also reports on stderr when the program writes to a matching file without dust."},
+                "Without it, `run` creates no new members, and warns if `--bind` is given."},
     {"--builtin-sqlite", NULL, "run setup", COMMAND(SWITCH, builtin_sqlite),
-        .help = "the program has a copy of SQLite of its own",
-        .more = "It is [chosen by itself](applications.md#programs-with-their-own-sqlite) if the program's file contains "
-                "SQLite."},
+        .help = "give the view to the system's SQLite too",
+        .more = "A program [with its own SQLite](applications.md#programs-with-their-own-sqlite) gets the view without it."},
     {"--trap", "OPENS", "run", COMMAND(TEXT, trap), .initial = "all", .variable = "DUST_TRAP",
         .help = "which opens the view looks at: all, sqlite or none",
         .more = "With `sqlite`, the program may use io_uring, but [a copy can be stale](files.md#go-and-static-programs). "
                 "With `none` there is no view, so set-user-ID helpers work, and only the system's SQLite can write. "
-                "dust then does not see Go and static programs."},
+                "See [the limits of that](applications.md#without-the-filter)."},
     {"--lock", "NAME", "run", COMMAND(TEXT, lock), .repeat = REPEAT_WARNS,
         .help = "run the program only while this member holds the lock",
         .more = "The other members [wait for it](applications.md#one-running-copy). A name has up to 63 letters, digits, "

@@ -31,7 +31,6 @@ static struct {
     atomic_bool finishing, wants_reload;
     atomic_int requested;
     _Atomic uint64_t requested_ms;
-    _Atomic pid_t sender; /* 0: any */
 } stop;
 
 static void clean_up(void)
@@ -90,12 +89,11 @@ int stop_rescue(void)
 static int await_stop_signal(void)
 {
     for (;;) {
-        siginfo_t info;
-        int number = sigwaitinfo(&stop.signals, &info);
+        int number = sigwaitinfo(&stop.signals, NULL);
 
         if (number == SIGHUP && (stop.manner & STOP_SIGHUP_RELOADS) != 0) {
             stop_request_reload();
-        } else if (number > 0 && (atomic_load(&stop.sender) == 0 || info.si_pid == atomic_load(&stop.sender))) {
+        } else if (number > 0) {
             return number;
         }
     }
@@ -175,11 +173,6 @@ void stop_on_sighup(void (*reload)(void))
 void stop_exit_with(int (*status)(void))
 {
     atomic_store(&stop.status, status);
-}
-
-void stop_only_from(pid_t sender)
-{
-    atomic_store(&stop.sender, sender);
 }
 
 void stop_orderly(const char *path)

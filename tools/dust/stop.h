@@ -17,7 +17,6 @@
 
 #include <stdbool.h>
 #include <stdint.h>
-#include <sys/types.h>
 
 enum {
     STOP_SERVICE = 1,       /* it exits with a status when it is stopped; any other command dies of the signal */
@@ -41,9 +40,6 @@ void stop_on_sighup(void (*reload)(void));
 
 /* If a signal ends a service at once, its exit status is what `status` returns, on another thread. */
 void stop_exit_with(int (*status)(void));
-
-/* From now on, drop the signal unless this process has sent it. */
-void stop_only_from(pid_t sender);
 
 /* Enter the state "orderly". `path` is the member's database, and must stay valid. */
 void stop_orderly(const char *path);

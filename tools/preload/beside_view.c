@@ -1,28 +1,34 @@
 /* beside_view - the part of libdust-data.so that registers dust in the system's SQLite. Any other SQLite gets the view.
  *
  * The opens of libdust and of that SQLite are then marked, and pass the filter (tools/preload/marked_opens.h). The view serves all other
- * opens of the process, so a second SQLite in it is replicated too.
+ * opens of the process, so a second SQLite in it is replicated too. Their calls that change a name are marked as well, because the process
+ * may host the member. The view would take a checkpoint's deletion of its journal for the program's.
  *
  * Invariant: an open is marked only once dust is about to be that SQLite's default VFS.
  *
  * Failure cases. In each, the view serves this SQLite as it does any other.
  *   - It is older than 3.31, or takes no extension.
  *   - libdust cannot be loaded.
- *   - The program's user may not use the member, because it has only a part of the directory.
+ *   - The process has lost the variables with the scope or the lock's token.
+ *   - With --data, the program's user may not use the member, because it has only a part of the directory.
  *   - Another library stands in for open() too, so that the caller of an open cannot be told. */
 #include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <sqlite3.h>
 #include <string.h>
+#include <sys/syscall.h>
 #include <unistd.h>
 
+#include "tools/preload/interpose.h"
 #include "tools/preload/marked_opens.h"
 #include "tools/preload/program.h"
 #include "tools/preload/system_sqlite.h"
 #include "vfs/util/data_scope.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/refusals.h"
+#include "vfs/util/untrapped.h"
 
 #define OLDEST_SUPPORTED 3031000
 
@@ -55,14 +61,14 @@ static bool run_entry_point(void *sqlite, void *entry)
 static bool can_take_dust(const struct sqlite_library *library)
 {
     plain_fn version = (plain_fn)dlsym(library->handle, "sqlite3_libversion_number");
-    bool has_settings = program.command != NULL && program.token != 0 && data_scope_is_set();
     bool is_systems = strncmp(patterns_file_name(library->path), SYSTEM_SQLITE, strlen(SYSTEM_SQLITE)) == 0;
     bool is_only_one = program.sqlite_with_dust == NULL || program.sqlite_with_dust == library->base;
 
-    if (!has_settings || !is_systems || !is_only_one || version == NULL || version() < OLDEST_SUPPORTED) {
+    if (!program_has_required_variables() || !is_systems || !is_only_one || version == NULL ||
+        version() < OLDEST_SUPPORTED) {
         return false;
     }
-    return faccessat(AT_FDCWD, program.member, W_OK, AT_EACCESS) == 0;
+    return !data_scope_is_set() || faccessat(AT_FDCWD, program.member, W_OK, AT_EACCESS) == 0;
 }
 
 /* Loads libdust into this SQLite, if it can take it. After any failure the view serves it. */
@@ -82,6 +88,8 @@ static void register_dust(const struct sqlite_library *library)
     program.extension = info.dli_fbase;
     if (run_entry_point(library->handle, entry)) {
         program.sqlite_with_dust = library->base;
+    }
+    if (program.sqlite_with_dust != NULL && data_scope_is_set()) {
         refusals_note(NOTE_EXTENSION, program_invocation_short_name);
     }
 }
@@ -95,4 +103,61 @@ int library_register_dust(const struct sqlite_library *library)
 bool library_is_in_view(const struct sqlite_library *library)
 {
     return library->base != program.sqlite_with_dust;
+}
+
+/* ---- the extension's calls that change a name ---- */
+
+static int rename_untrapped(int from_dirfd, const char *from, int to_dirfd, const char *to, unsigned flags)
+{
+    return (int)syscall(SYS_renameat2, untrapped_directory(from_dirfd), from, (long)to_dirfd, to, (long)flags);
+}
+
+INTERPOSE(int, unlink, (const char *path))
+{
+    if (!program_is_extension(CALLER)) {
+        return next_unlink()(path);
+    }
+    return (int)syscall(SYS_unlinkat, untrapped_directory(AT_FDCWD), path, 0L);
+}
+
+INTERPOSE(int, link, (const char *from, const char *to))
+{
+    if (!program_is_extension(CALLER)) {
+        return next_link()(from, to);
+    }
+    return (int)syscall(SYS_linkat, untrapped_directory(AT_FDCWD), from, (long)AT_FDCWD, to, 0L);
+}
+
+INTERPOSE(int, rename, (const char *from, const char *to))
+{
+    if (!program_is_extension(CALLER)) {
+        return next_rename()(from, to);
+    }
+    return rename_untrapped(AT_FDCWD, from, AT_FDCWD, to, 0);
+}
+
+INTERPOSE(int, renameat2, (int from_dirfd, const char *from, int to_dirfd, const char *to, unsigned flags))
+{
+    if (!program_is_extension(CALLER)) {
+        return next_renameat2()(from_dirfd, from, to_dirfd, to, flags);
+    }
+    return rename_untrapped(from_dirfd, from, to_dirfd, to, flags);
+}
+
+/* truncate() has no argument that could carry the mark, so it gets a path that is not the database's. Closing a
+ * descriptor with O_PATH releases no lock. */
+INTERPOSE(int, truncate64, (const char *path, off_t size))
+{
+    int fd, result;
+
+    if (!program_is_extension(CALLER)) {
+        return next_truncate64()(path, size);
+    }
+    fd = marked_open_for_extension(AT_FDCWD, path, O_PATH | O_CLOEXEC, 0);
+    if (fd < 0) {
+        return -1;
+    }
+    result = next_truncate64()(FD_LINK(fd), size);
+    syscall(SYS_close, (long)fd);
+    return result;
 }

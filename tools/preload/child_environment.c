@@ -8,6 +8,7 @@
 
 #include "tools/preload/program.h"
 #include "vfs/file/fencing.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
@@ -115,6 +116,9 @@ __attribute__((constructor(AFTER_PROGRAM_FACTS))) static void remember(void)
     Dl_info self;
 
     if (program.command == NULL || dladdr(kept, &self) == 0) {
+        return;
+    }
+    if (program.has_view && data_scope_is_set()) {
         return;
     }
     keep_library(self.dli_fname);

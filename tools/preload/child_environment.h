@@ -1,5 +1,6 @@
 /* child_environment - keeps dust in a child that is given an environment of its own, as by `env -i`, `su -` or Mailman. Such a
- * child would otherwise copy stale files and write plain ones. Part of libdust-run.
+ * child would otherwise lose the extension, and without the view it would copy stale files and write plain ones. Part of libdust-run and
+ * libdust-data.
  *
  * A child gets what it lacks of the library, the LIBDUST_ variables and the member's options, as this process had them at its
  * start. There are these exceptions:
@@ -10,6 +11,7 @@
  *                              cluster. A shell may come in between, so each added option has a copy under another name, by
  *                              which it is recognised and taken out again.
  *   dust itself starts it      Nothing is added.
+ *   It is under --data         Nothing is added if there is a view, which then serves it.
  *
  * Invariants
  *   - The settings of archives, HTTP and webhooks are never added, because they may hold secrets.

@@ -1,6 +1,6 @@
 /* exec_calls - the calls by which a program could leave dust behind: those that start another program (child_environment.h), and
  * the one that sets up io_uring. The C library's functions call each other directly, so each needs its own stand-in. Part of
- * libdust-run. */
+ * libdust-run and libdust-data. */
 #include <alloca.h>
 #include <spawn.h>
 #include <stdarg.h>
@@ -67,8 +67,9 @@ __attribute__((noinline)) static int execute_at(
 /* Stands in for syscall(), through tools/preload/system_calls.c. */
 static long inner_syscall(long number, void *a, void *b, void *c, void *d, void *e, void *f)
 {
-    /* An io_uring would delete and rename files unseen. Without one, libuv calls the C library. */
-    if (number == SYS_io_uring_setup && program.command != NULL) {
+    /* An io_uring would delete and rename files unseen. Without one, libuv calls the C library. With a view, the filter
+     * decides. */
+    if (number == SYS_io_uring_setup && program.command != NULL && !program.has_view) {
         errno = ENOSYS;
         return -1;
     }

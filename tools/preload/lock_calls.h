@@ -1,5 +1,5 @@
 /* lock_calls - keeps a SQLite that has neither dust nor the view from reading stale rows. Its read lock shows what it is. On a
- * snapshot (opened.h) the lock fails. On the member's own file, which a read-only connection has in preload mode, it waits for a
+ * snapshot (opened.h) the lock fails. On the member's own file, which a read-only connection has without the view, it waits for a
  * checkpoint, and fails as busy if there can be none. Any thread. */
 #ifndef DUST_TOOLS_PRELOAD_LOCK_CALLS_H
 #define DUST_TOOLS_PRELOAD_LOCK_CALLS_H

@@ -17,7 +17,7 @@ files_preload_sources = files(
 
 # libdust-run.so
 preload_sources = files_preload_sources + files(
-  'child_environment.c', 'exec_calls.c', 'monitor_client.c', '../run/preload.c', 'watch.c', 'old_sqlite.c',
+  'child_environment.c', 'exec_calls.c', '../run/preload.c', 'watch.c', 'old_sqlite.c',
   'version_mark.c', 'write_calls.c', 'writes.c', 'name_calls.c', 'system_sqlite.c',
 )
 
@@ -25,4 +25,5 @@ preload_sources = files_preload_sources + files(
 retry_sources = files_preload_sources + files('retry.c', 'shortcut.c')
 
 # libdust-data.so
-data_sources = retry_sources + files('system_sqlite.c', 'beside_view.c', 'deep_binding.c', 'version_mark.c')
+data_sources = retry_sources + files('system_sqlite.c', 'beside_view.c', 'deep_binding.c', 'version_mark.c',
+  'child_environment.c', 'exec_calls.c')

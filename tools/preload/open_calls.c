@@ -12,6 +12,7 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/pending.h"
 #include "tools/database_file/sqlite_opens.h"
+#include "tools/preload/command_mark.h"
 #include "tools/preload/flush_calls.h"
 #include "tools/preload/interpose.h"
 #include "tools/preload/lock_calls.h"
@@ -271,6 +272,22 @@ static bool refuses_journal(const char *path, int flags)
     return program_leave(is_refused, saved);
 }
 
+/* Returns whether the extension's SQLite creates the journal of a database that stays on this machine. The view has to see
+ * that open, so that the log names the database. */
+__attribute__((noinline)) static bool creates_local_journal(const char *path, int flags)
+{
+    char file[PATH_SIZE];
+    int saved = errno;
+    bool is_local;
+
+    if (program.patterns == NULL || !names_creates_journal(path, flags) || !program_enter(NULL)) {
+        return false;
+    }
+    snprintf(file, sizeof file, "%.*s", (int)names_without_journal(path), path);
+    is_local = !names_is_member(file) && !names_keeps_database(program.patterns, file) && !path_is_in_state(file);
+    return program_leave(is_local, saved);
+}
+
 /* The view does not see this open, so it cannot note a database that stays on this machine. */
 static int open_for_extension(int dirfd, const char *path, int flags, int mode)
 {
@@ -280,10 +297,24 @@ static int open_for_extension(int dirfd, const char *path, int flags, int mode)
     if (fd < 0 || (flags & O_ACCMODE) == O_RDONLY || path[0] != '/' || !program_enter(NULL)) {
         return fd;
     }
-    if (!local_files_ignores_name(path) && strstr(path, DATA_SUFFIX "/") == NULL) {
+    if (program.member != NULL && !local_files_ignores_name(path) && strstr(path, DATA_SUFFIX "/") == NULL) {
         local_files_note(program.member, program.patterns, path, flags);
     }
     return program_leave(fd, saved);
+}
+
+/* Gives a placeholder its real name if this open looks like SQLite creating that database. Its own VFS would
+ * create a plain file in place of the member's. The program may also load dust after the open. dust's VFS opens only a file that
+ * exists. */
+static void use_if_placeholder(const char *path, int flags)
+{
+    const int sqlites = O_RDWR | O_CREAT | O_NOFOLLOW;
+    int saved = errno;
+
+    if ((flags & (sqlites | O_EXCL | O_TRUNC)) == sqlites && path != NULL && path[0] == '/' && !is_in_command()) {
+        (void)placeholder_use(path, NULL);
+    }
+    errno = saved;
 }
 
 /* Handles an open that this library has to make or refuse itself, and sets *fd. Returns false if the C library is to
@@ -298,6 +329,12 @@ static bool open_here(int dirfd, const char *path, int flags, int mode, void *ca
         ((is_extension || !program.has_view) && refuses_journal(path, flags))) {
         *fd = fail(-1, EPERM);
         return true;
+    }
+    if (is_extension || !program.has_view) {
+        use_if_placeholder(path, flags);
+    }
+    if (is_extension && creates_local_journal(path, flags)) {
+        return false;
     }
     if (is_extension) {
         program.has_sqlite = true;

@@ -40,15 +40,39 @@ static _Atomic uintptr_t callers[CALLERS];
 
 static bool endings[UCHAR_MAX + 1]; /* the last bytes that a name under the patterns can have */
 
-/* The value that one of dust's variables had at the start, or NULL. */
-static const char *program_variable(const char *name)
+/* Returns the value that one of dust's variables had at the start, or NULL. Its name has `length` bytes. */
+static const char *find_variable(const char *name, size_t length)
 {
     for (char **entry = program.environment; *entry != NULL; entry++) {
-        if (has_prefix(*entry, name) && (*entry)[strlen(name)] == '=') {
-            return *entry + strlen(name) + 1;
+        if (strncmp(*entry, name, length) == 0 && (*entry)[length] == '=') {
+            return *entry + length + 1;
         }
     }
     return NULL;
+}
+
+static const char *program_variable(const char *name)
+{
+    return find_variable(name, strlen(name));
+}
+
+bool program_has_required_variables(void)
+{
+    const char *names = program.command != NULL ? program_variable(REQUIRED_VARIABLE) : NULL;
+
+    if (names == NULL) {
+        return false;
+    }
+    while (*names != '\0') {
+        size_t length = strcspn(names, ":");
+        const char *value = find_variable(names, length);
+
+        if (value == NULL || value[0] == '\0') {
+            return false;
+        }
+        names += length + strspn(names + length, ":");
+    }
+    return true;
 }
 
 /* Saves the variables that the helper needs, before the program can change them. Returns false if there is no
@@ -415,16 +439,4 @@ bool program_after_sqlite_open(const char *name, void *caller)
         is_allowed = late_arrivals_allow_open(program.member, program.run, file);
     }
     return program_leave(is_allowed, saved);
-}
-
-void program_settle_at_exit(void)
-{
-    int saved = errno;
-
-    if (program.member != NULL && program_enter(NULL)) {
-        if (program_has_pending()) {
-            helper_ask(HELPER_EXIT, program.member, NULL, 0);
-        }
-        program_leave(0, saved);
-    }
 }

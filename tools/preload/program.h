@@ -33,6 +33,9 @@ struct program_facts {
 
 extern struct program_facts program;
 
+/* Did this process start with all variables that REQUIRED_VARIABLE names? */
+bool program_has_required_variables(void);
+
 /* A cheap test: may this be the path of a database, or of its journal? */
 bool program_knows_name(const char *path);
 
@@ -82,8 +85,5 @@ bool program_has_pending(void);
  * is to fail after all. */
 int program_before_sqlite_open(const char *name, void *caller);
 bool program_after_sqlite_open(const char *name, void *caller);
-
-/* Settles every file at the end of the program. */
-void program_settle_at_exit(void);
 
 #endif

@@ -195,25 +195,28 @@ INTERPOSE(int, dup3, (int fd, int other, int flags))
     return read_may_pass_on(fd) ? flush_calls_after_duplication(next_dup3()(fd, other, flags)) : -1;
 }
 
-static int control(int (*next)(int, int, long), int fd, int command, long argument)
+/* watch.c takes the caller from the argument after the last. */
+static int control(int (*next)(int, int, long, void *), int fd, int command, long argument, void *caller)
 {
     if (command == F_SETFL) {
         flush_calls_before_new_flags(fd, (int)argument);
     }
     if (command != F_DUPFD && command != F_DUPFD_CLOEXEC) {
-        return lock_is_allowed(fd, command, argument) ? next(fd, command, argument) : -1;
+        return lock_is_allowed(fd, command, argument) ? next(fd, command, argument, caller) : -1;
     }
-    return read_may_pass_on(fd) ? note_duplicate(fd, next(fd, command, argument)) : -1;
+    return read_may_pass_on(fd) ? note_duplicate(fd, next(fd, command, argument, caller)) : -1;
 }
 
-INTERPOSE(int, fcntl, (int fd, int command, long argument))
+INTERPOSE(int, fcntl, (int fd, int command, long argument, void *caller))
 {
-    return control(next_fcntl(), fd, command, argument);
+    caller = CALLER;
+    return control(next_fcntl(), fd, command, argument, caller);
 }
 
-INTERPOSE(int, fcntl64, (int fd, int command, long argument))
+INTERPOSE(int, fcntl64, (int fd, int command, long argument, void *caller))
 {
-    return control(next_fcntl64(), fd, command, argument);
+    caller = CALLER;
+    return control(next_fcntl64(), fd, command, argument, caller);
 }
 
 INTERPOSE(int, posix_spawn_file_actions_adddup2, (void *actions, int fd, int other))

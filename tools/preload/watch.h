@@ -1,4 +1,4 @@
-/* watch - tells the user of `dust run` when a database that matches DUST_DB is written without dust. Part of
+/* watch - keeps a SQLite without dust from writing to a database that is to be replicated, where there is no view. Part of
  * libdust-run. */
 #ifndef DUST_TOOLS_PRELOAD_WATCH_H
 #define DUST_TOOLS_PRELOAD_WATCH_H

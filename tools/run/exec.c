@@ -33,7 +33,6 @@
 #include "tools/run/file_settings.h"
 #include "tools/run/foreground.h"
 #include "tools/run/lending.h"
-#include "tools/run/plain_watch.h"
 #include "tools/run/program_view.h"
 #include "tools/run/signals.h"
 #include "tools/run/user.h"
@@ -238,7 +237,7 @@ static int make_plan(struct launch_plan *plan, struct request *r, const char *fi
     }
     data_record_apply(plan->files, !r->as_root);
     rv = file_settings_export(plan);
-    return rv == EXIT_OK ? launch_plan_export(plan, -1) : rv;
+    return rv == EXIT_OK ? launch_plan_export(plan) : rv;
 }
 
 /* Files of root's would lock the program out. And the record is not to be trusted with more rights than its owner has. So root
@@ -303,6 +302,5 @@ int run_exec(struct request *r)
         return complain(EXIT_FAILED, "`dust run` is stopped on this machine, so only its user %u can run a command",
             (unsigned)record.st_uid);
     }
-    plain_watch_init(&plan);
     return foreground_run(&plan);
 }

@@ -1,6 +1,7 @@
 #include "tools/run/foreground.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
@@ -14,6 +15,7 @@
 #include "tools/common/dropped_copies.h"
 #include "tools/common/first_database.h"
 #include "tools/common/pause_record.h"
+#include "tools/dust/directory.h"
 #include "tools/dust/host.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/ready.h"
@@ -25,19 +27,24 @@
 #include "tools/run/health_check.h"
 #include "tools/run/hosting.h"
 #include "tools/run/lending.h"
-#include "tools/run/monitor.h"
 #include "tools/run/pausing.h"
-#include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "tools/run/run_loop.h"
 #include "tools/run/signals.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/thread.h"
 
-#define HOST_STOP_MS 3000U /* without services, which get MONITOR_STOP_MS */
+#define HOST_STOP_MS 3000U
+#define SERVICES_STOP_MS 9500U /* more than the last upload, and less than a container's usual 10 s */
+#define ADMISSION_MS 15000U
+#define ADMISSION_LOOK_MS 5
+#define SUCCESSOR_LOOK_MS 1000
 #define HOST_RUNNING (-1)
+#define JOINING (-1)
 
 struct foreground {
     const struct launch_plan *plan;
@@ -45,6 +52,7 @@ struct foreground {
     char absent[REAL_PATH_SIZE]; /* a member whose file is a placeholder; empty if there is none */
     bool has_failed;
     atomic_int host_result; /* an exit code, or HOST_RUNNING */
+    atomic_int join_result; /* the exit code of start_host on its own thread, or JOINING */
 };
 
 /* ---- the members ---- */
@@ -74,17 +82,47 @@ static int open_planned(void *ctx, sqlite3 **db)
     bool may_create = plan->host.request->bind != NULL || !is_member(plan->member);
 
     (void)db;
-    if (!hosting_open(plan->member, may_create, false)) {
+    if (!hosting_open(plan->member, may_create)) {
         return EXIT_FAILED;
     }
     return plan->host.request->data != NULL ? claim_data_directory(plan) : EXIT_OK;
 }
 
+static bool needs_member(const struct launch_plan *plan)
+{
+    return plan->program.is_supervised || plan_has_services(&plan->host);
+}
+
+static bool has_state_file(const char *path, const char *name)
+{
+    char first[REAL_PATH_SIZE];
+
+    return access(DATA_FILE(first_database(path, first), name), F_OK) == 0;
+}
+
+/* A member whose file is replaced starts over in a new state directory, which ends its host. This keeps the new member
+ * running until a stop is requested. */
+static void keep_successor_running(const char *member)
+{
+    char first[REAL_PATH_SIZE];
+
+    stop_on_sighup(NULL);
+    while (stop_wait(SUCCESSOR_LOOK_MS) == 0) {
+        if (has_state_file(member, DATA_MEMBER) && ready_host_pid(first_database(member, first)) == 0) {
+            (void)hosting_open(member, false);
+        }
+    }
+}
+
 static void *run_host(void *ctx)
 {
     struct foreground *s = ctx;
+    int rv = hosting_run(s->plan);
 
-    s->host_result = hosting_run(s->plan, s->plan->member, getpid(), NULL);
+    if (!needs_member(s->plan)) {
+        keep_successor_running(s->plan->member);
+    }
+    s->host_result = rv;
     return NULL;
 }
 
@@ -93,7 +131,7 @@ static int start_host(struct foreground *s)
 {
     const struct launch_plan *plan = s->plan;
     const struct request *r = plan->host.request;
-    bool is_needed = plan->program.is_supervised || plan_has_services(&plan->host), is_new;
+    bool is_needed = needs_member(plan), is_new;
     pthread_t thread;
     int rv;
 
@@ -133,10 +171,78 @@ static int start_host(struct foreground *s)
     return EXIT_OK;
 }
 
+/* ---- a start before the join ---- */
+
+static bool may_start_before_join(const struct launch_plan *plan)
+{
+    const struct request *r = plan->host.request;
+
+    if (plan->member == NULL || r->join == NULL || needs_member(plan)) {
+        return false;
+    }
+
+    /* As soon as a new cluster forms, a running program would create the databases that another machine is about to
+     * import. */
+    if (plan->host.patterns != NULL && r->may_bootstrap) {
+        return false;
+    }
+    return !has_state_file(plan->member, DATA_MEMBER);
+}
+
+static void *join(void *ctx)
+{
+    struct foreground *s = ctx;
+
+    s->join_result = start_host(s);
+    return NULL;
+}
+
+/* Creates an empty file, so that the program does not take the cluster's database for a new one. A cluster that has yet
+ * to form has no data. */
+static void show_unjoined(const char *member)
+{
+    char real[REAL_PATH_SIZE];
+    const char *path = real_path(member, real);
+
+    if (is_directory_member(path) || has_state_file(path, "bootstrap")) {
+        return;
+    }
+    directory_create_for_owner(path);
+    fd_close(open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644));
+}
+
+/* Starts the host on another thread, and returns its exit code. After ADMISSION_MS without an answer from the cluster, it
+ * returns JOINING. A member that has been admitted is waited for, however long its copy takes. */
+static int start_host_or_go_on(struct foreground *s)
+{
+    const char *member = s->plan->member;
+    uint64_t until_ms = clock_ms() + ADMISSION_MS;
+    pthread_t thread;
+
+    s->join_result = JOINING;
+    if (thread_begin(&thread, join, s) != 0) {
+        s->join_result = EXIT_FAILED;
+        return complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
+    }
+    pthread_detach(thread);
+    while (s->join_result == JOINING) {
+        if (clock_ms() >= until_ms && is_member(member) && !has_state_file(member, DATA_MEMBER)) {
+            show_unjoined(member);
+            log_notice(
+                "starting the program, although %s has not joined its cluster yet. Opening it waits for that", member);
+            return JOINING;
+        }
+        poll(NULL, 0, ADMISSION_LOOK_MS);
+    }
+    return s->join_result;
+}
+
+/* ---- stopping and reloading ---- */
+
 /* Asks the host's thread to stop, and waits for a limited time. Returns EXIT_INCOMPLETE if an archive lacks commits. */
 static int stop_host(struct foreground *s)
 {
-    uint64_t until_ms = clock_ms() + (plan_has_services(&s->plan->host) ? MONITOR_STOP_MS : HOST_STOP_MS);
+    uint64_t until_ms = clock_ms() + (plan_has_services(&s->plan->host) ? SERVICES_STOP_MS : HOST_STOP_MS);
 
     stop_request(SIGTERM);
     while (s->host_result == HOST_RUNNING && clock_ms() < until_ms) {
@@ -156,7 +262,7 @@ static void open_other(void *ctx, const char *path, bool may_create)
     bool is_planned = s->plan->member != NULL && strcmp(path, real_path(s->plan->member, real)) == 0;
 
     if (!s->has_failed && !is_planned && (may_create || is_member(path))) {
-        s->has_failed = !hosting_open(path, may_create, false) && may_create;
+        s->has_failed = !hosting_open(path, may_create) && may_create;
     }
 
     /* Remember it, so that tick() gives the file its real name once data has arrived. */
@@ -195,8 +301,6 @@ static void tick(void *ctx)
     struct foreground *s = ctx;
 
     reload_if_due(s);
-    monitor_name_other_databases();
-    plain_watch_tick_without_member(s->plan);
     stop_reap_orphans();
     if (s->absent[0] != '\0' && !hosting_awaits_data(s->absent)) {
         s->absent[0] = '\0';
@@ -210,13 +314,22 @@ static bool hosts_member(void *ctx)
     return ready_host_pid(first_database(((struct foreground *)ctx)->plan->member, first)) == getpid();
 }
 
+static bool is_joining(void *ctx)
+{
+    return ((struct foreground *)ctx)->join_result == JOINING;
+}
+
 static int open_members(struct foreground *s)
 {
     const struct launch_plan *plan = s->plan;
     int rv = host_log_begin(&plan->host);
 
-    if (rv == EXIT_OK) {
-        rv = start_host(s);
+    if (rv != EXIT_OK) {
+        return rv;
+    }
+    rv = may_start_before_join(plan) ? start_host_or_go_on(s) : start_host(s);
+    if (rv == JOINING) {
+        return EXIT_OK;
     }
     if (rv != EXIT_OK) {
         return rv;
@@ -229,8 +342,12 @@ static int open_members(struct foreground *s)
 int foreground_run(const struct launch_plan *plan)
 {
     static struct foreground s;
-    const struct run_loop_settings settings = {
-        .plan = plan, .launcher = &s.launcher, .tick = tick, .hosts_member = hosts_member, .ctx = &s};
+    const struct run_loop_settings settings = {.plan = plan,
+        .launcher = &s.launcher,
+        .tick = tick,
+        .hosts_member = hosts_member,
+        .is_joining = is_joining,
+        .ctx = &s};
     int rv, status;
 
     /* The launcher is forked first, while this process has one thread. */
@@ -243,8 +360,10 @@ int foreground_run(const struct launch_plan *plan)
     rv = open_members(&s);
     signals_opened();
     status = rv == EXIT_OK ? run_loop(settings) : W_EXITCODE(rv, 0);
-    monitor_name_other_databases();
     launcher_stop(&s.launcher);
+    if (is_joining(&s)) {
+        signals_give_up(); /* a join cannot be cancelled */
+    }
     rv = signals_finish(status);
     health_check_stop();
 

@@ -1,4 +1,4 @@
-/* foreground - `dust run` with --builtin-sqlite, --lock, --health or --restart, which stays as an ancestor of its program.
+/* foreground - the process of `dust run`, which stays as an ancestor of its program.
  *
  * It runs the host on a thread (hosting.h), answers the program's trapped calls (tools/view/server.h), and holds the named
  * lock (tools/common/lock_claim.h). A launcher starts and stops the program.
@@ -10,6 +10,8 @@
  * the member has handed over its leadership and made a checkpoint.
  *
  * Failure cases
+ *   - A new member's cluster does not answer for 15 s: the program starts all the same, because the network or the other members
+ *     may wait for it. Its first open waits for the join. A supervised program, or one with services, does not start.
  *   - The host's thread is stuck, as in an import without a majority: the last upload is made without it.
  *   - A service crashes this process: the launcher kills the program, and the lock expires. */
 #ifndef DUST_TOOLS_RUN_FOREGROUND_H

@@ -1,7 +1,7 @@
 #include "tools/run/hosting.h"
 
-#include <fcntl.h>
 #include <poll.h>
+#include <pthread.h>
 #include <signal.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -27,11 +27,9 @@
 #include "tools/run/catch_up.h"
 #include "tools/run/former_expiry.h"
 #include "tools/run/outsiders.h"
-#include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_scope.h"
-#include "vfs/util/fd.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/refusals.h"
 
@@ -57,20 +55,6 @@ bool hosting_awaits_data(const char *path)
     return placeholder_exists(path);
 }
 
-void hosting_show_unjoined(const char *path)
-{
-    char real[REAL_PATH_SIZE];
-    int fd;
-
-    path = real_path(path, real);
-    if (is_directory_member(path) || access(DATA_FILE(path, DATA_MEMBER), F_OK) == 0) {
-        return;
-    }
-    directory_create_for_owner(path);
-    fd = open(path, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC, 0644);
-    fd_close(fd);
-}
-
 static bool has_directory(const char *path)
 {
     char parent[REAL_PATH_SIZE + 1];
@@ -79,8 +63,6 @@ static bool has_directory(const char *path)
     return access(parent, F_OK) == 0;
 }
 
-/* Starts a member by opening a connection to it and closing that again. It logs why that has failed, but does not
- * repeat itself. */
 static bool has_found_copy;
 
 bool hosting_has_found_copy(void)
@@ -88,7 +70,9 @@ bool hosting_has_found_copy(void)
     return has_found_copy;
 }
 
-bool hosting_open(const char *path, bool may_create, bool tries_again)
+/* Starts a member by opening a connection to it and closing that again. It logs why that has failed, but does not
+ * repeat itself. */
+static bool open_and_close(const char *path, bool may_create)
 {
     static char reported[HOST_LOG_ERROR_SIZE];
     char why[sizeof reported], logged[sizeof reported];
@@ -127,11 +111,22 @@ bool hosting_open(const char *path, bool may_create, bool tries_again)
     }
     if (rc != SQLITE_OK && strcmp(why, reported) != 0) {
         if (!complain_of_key_file(why)) {
-            log_notice(tries_again ? "%s is not running yet, and will be tried again: %s" : "%s: %s", path, why);
+            log_notice("%s: %s", path, why);
         }
         memcpy(reported, why, sizeof reported);
     }
     return rc == SQLITE_OK;
+}
+
+bool hosting_open(const char *path, bool may_create)
+{
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    bool is_open;
+
+    pthread_mutex_lock(&mutex);
+    is_open = open_and_close(path, may_create);
+    pthread_mutex_unlock(&mutex);
+    return is_open;
 }
 
 /* Waits after a join until the cluster's databases have stopped arriving. Nobody can tell whether another member is
@@ -198,7 +193,7 @@ static void settle_files(const char *path)
     settle_unwatched(&rules, first);
 }
 
-/* Warns of each kind of refused write, once each time that it begins. The program itself prints REFUSAL_OWN_SQLITE. */
+/* Warns of each kind of refused write, once each time that it begins. */
 static void log_refusals(const struct launch_plan *plan, const char *first)
 {
     static bool is_logged[REFUSAL_KINDS];
@@ -284,7 +279,7 @@ static bool await_next_tick(const char *path, bool is_behind)
 
 /* Does the periodic work of the host and of `dust run` for one member, and returns how the member is. *is_behind is set
  * while it has to catch up. */
-static enum host_news tick(const struct launch_plan *plan, const char *path, pid_t program, bool *is_behind)
+static enum host_news tick(const struct launch_plan *plan, const char *path, bool *is_behind)
 {
     bool has_changed_file = reload_watch_is_due();
     enum host_news news;
@@ -301,8 +296,8 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
         log_warning("stopping, because %s", host_member()->failure);
         news = HOST_MUST_NOT_RUN;
     }
-    if (news == HOST_MUST_NOT_RUN && program != 0) { /* the program would serve the wrong data */
-        kill(program, SIGTERM);
+    if (news == HOST_MUST_NOT_RUN) { /* the program would serve the wrong data */
+        kill(getpid(), SIGTERM);
     }
     if (news != HOST_RUNS) {
         *is_behind = false;
@@ -313,9 +308,6 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
         outsiders_watch(plan);
     }
     *is_behind = catch_up_follow(plan, path, host_member());
-    if (member_state_is_ready(host_member())) { /* until then, files wait for their import */
-        plain_watch_tick_in_host(plan, path);
-    }
     if (plan->files != NULL && member_state_is_ready(host_member())) {
         former_expiry_start(plan->files, first_database(path, (char[REAL_PATH_SIZE]){0}));
     }
@@ -324,8 +316,9 @@ static enum host_news tick(const struct launch_plan *plan, const char *path, pid
 
 /* Does the host's periodic work until this process is to stop or the member has left, and then stops the host. A member
  * that has failed is left running unless it is retired, because the program may be able to do without it. */
-int hosting_run(const struct launch_plan *plan, const char *path, pid_t program, bool (*is_over)(void))
+int hosting_run(const struct launch_plan *plan)
 {
+    const char *path = plan->member;
     enum host_news news = HOST_RUNS;
     bool is_behind = false;
 
@@ -335,13 +328,10 @@ int hosting_run(const struct launch_plan *plan, const char *path, pid_t program,
         if (is_asked_to_stop) {
             break;
         }
-        if (is_over != NULL && is_over()) {
-            break;
-        }
 
         /* A member that must not run only waits for the end of the program, which tick() has signalled. */
         if (news != HOST_MUST_NOT_RUN) {
-            news = tick(plan, path, program, &is_behind);
+            news = tick(plan, path, &is_behind);
         }
     }
     if (news != HOST_MEMBER_HAS_LEFT && news != HOST_MUST_NOT_RUN) {

@@ -20,15 +20,14 @@
 #include "tools/database_file/names.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/member_options.h"
-#include "tools/dust/restored.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/file_settings.h"
 #include "tools/run/health_check.h"
-#include "tools/run/monitor.h"
+#include "vfs/file/fencing.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
 #include "vfs/util/patterns.h"
-#include "vfs/util/placeholder.h"
 #include "vfs/util/typed.h"
 
 #define WILDCARDS "*?[\\"
@@ -120,12 +119,6 @@ void launch_plan_visit_members(const struct launch_plan *plan, enum reach reach,
 }
 
 /* ---- choosing the member ---- */
-
-static bool is_to_import(void *unused, const char *path)
-{
-    (void)unused;
-    return is_importable(path);
-}
 
 /* Can the directory, or the nearest one above it that exists, be written to? */
 static bool is_writable(const char *root)
@@ -247,35 +240,6 @@ static int choose_member(struct launch_plan *plan, bool is_needed)
     return member[0] != '\0' ? use_member_for_several(plan, member) : EXIT_OK;
 }
 
-/* Notes in the plan a database that is about to be created, or has no data yet. */
-static void note_if_new(void *ctx, const char *path, bool may_create)
-{
-    static char copy[REAL_PATH_SIZE];
-    struct launch_plan *plan = ctx;
-
-    if ((may_create && access(path, F_OK) != 0) || placeholder_exists(path) ||
-        access(DATA_FILE(path, DATA_UNUSED), F_OK) == 0) {
-        snprintf(copy, sizeof copy, "%s", path);
-        plan->new_database = copy;
-    }
-}
-
-/* Is the member about to get databases that the program has to find? */
-static bool has_imports(const struct launch_plan *plan)
-{
-    uint8_t origin[ORIGIN_SIZE];
-
-    if (plan->member == NULL) {
-        return false;
-    }
-    if (!is_member(plan->member) && plan->host.request->bind != NULL &&
-        (plan->host.patterns != NULL || restored_read_origin(plan->member, origin))) {
-        return true;
-    }
-    return restored_were_found(plan->member) ||
-           (plan->host.patterns != NULL && matches_visit_files(plan->patterns, plan->host.reach, is_to_import, NULL));
-}
-
 bool launch_plan_needs_names(const struct launch_plan *plan)
 {
     if (plan->member == NULL || !is_member(plan->member)) {
@@ -286,7 +250,7 @@ bool launch_plan_needs_names(const struct launch_plan *plan)
 
 /* ---- checking ---- */
 
-/* Returns a flag that makes `dust run` stay and supervise the program, or NULL. */
+/* Returns a flag that makes `dust run` supervise the program, or NULL. */
 static const char *supervising_flag(const struct request *r)
 {
     if (r->data != NULL) {
@@ -444,10 +408,7 @@ static enum program_way way_of(const struct request *r, const char *trap)
     if (strcmp(trap, "none") == 0) {
         return WAY_LIBRARY;
     }
-    if (r->builtin_sqlite) {
-        return WAY_VIEW;
-    }
-    return r->data != NULL ? WAY_BOTH : WAY_BY_PROGRAM;
+    return r->builtin_sqlite ? WAY_VIEW : WAY_BOTH;
 }
 
 /* Checks --trap, finds the program, and chooses how dust reaches its SQLite. Returns an exit code. */
@@ -456,6 +417,8 @@ static int find_program(struct launch_plan *plan, const struct request *r)
     const char *trap = r->trap != NULL ? r->trap : "all";
     enum filter_scope scope = strcmp(trap, "all") == 0 ? FILTER_ALL : FILTER_SQLITE;
     enum program_way way = way_of(r, trap);
+    bool is_accepted;
+    int rv;
 
     if (scope != FILTER_ALL && strcmp(trap, "sqlite") != 0 && way != WAY_LIBRARY) {
         return complain(EXIT_USAGE, "invalid value '%s' for --trap (DUST_TRAP): use all, sqlite or none", trap);
@@ -468,7 +431,12 @@ static int find_program(struct launch_plan *plan, const struct request *r)
                     "program creates only as a file, which is safe only once it is flushed");
     }
     plan->program.has_files = getenv(COVERED_VARIABLE) != NULL || has_had_files(plan->member);
-    return program_find(&plan->program, r->args, way, scope);
+    rv = program_find(&plan->program, r->args, way, scope);
+
+    /* Under --data --trap none, the user has accepted that such a database is replicated only as a file. */
+    is_accepted = way == WAY_LIBRARY && r->data != NULL;
+    plan->watches_writes = plan->program.filter == NULL && plan->patterns != NULL && !is_accepted;
+    return rv;
 }
 
 /* Turns the flags of `dust run` into a plan: checks them, and chooses the member, the files, and how the program is
@@ -509,16 +477,8 @@ int launch_plan_make(struct launch_plan *plan, const struct request *r)
     plan->is_new_member = plan->member != NULL && !is_member(plan->member);
     plan->program.restarts = r->restart;
     plan->program.stop_timeout_ms = r->stop_timeout_ms != 0 ? r->stop_timeout_ms : STOP_TIMEOUT_MS;
-    plan->stays = plan->program.filter != NULL || plan->program.is_supervised;
     warn_of_mistakes(plan);
     warn_of_options_without_effect(plan);
-
-    /* Choose the member that must run before the program starts: a new one, or one that may bring it databases. */
-    launch_plan_visit_members(plan, REACH_EXPANSION, note_if_new, plan);
-    plan->awaited = plan->new_database;
-    if (plan->awaited == NULL && !plan->stays && (launch_plan_needs_names(plan) || has_imports(plan))) {
-        plan->awaited = plan->member;
-    }
     return EXIT_OK;
 }
 
@@ -545,7 +505,7 @@ static bool prepend(const char *name, const char *item)
 }
 
 /* Creates the shared memory for the program's `struct departures`, and exports its id. The segment lasts as long as
- * this process or its monitor. Returns false only without memory, because the program can run without it. */
+ * this process. Returns false only without memory, because the program can run without it. */
 static bool share_departures(void)
 {
     int segment = shmget(IPC_PRIVATE, sizeof(struct departures), 0644);
@@ -567,13 +527,27 @@ static bool share_departures(void)
     return set(DEPARTURES_VARIABLE, id);
 }
 
+/* Returns the value of REQUIRED_VARIABLE. */
+static const char *required_variables(const struct launch_plan *plan)
+{
+    const struct request *r = plan->host.request;
+
+    if (r->data != NULL) {
+        return FENCING_VARIABLE ":" DATA_SCOPE_VARIABLE;
+    }
+    if (r->lock != NULL) {
+        return FENCING_VARIABLE ":DUST_DB";
+    }
+    return plan->patterns != NULL ? "DUST_DB" : "";
+}
+
 /* Sets the environment variables by which the program and its libraries learn the options, the member and what to
  * preload. */
-int launch_plan_export(const struct launch_plan *plan, int monitor)
+int launch_plan_export(const struct launch_plan *plan)
 {
     const struct request *r = plan->host.request;
     bool names_member = plan->host.patterns != NULL && is_member(plan->member) && !is_directory_member(plan->member);
-    char name[OPTION_NAME_MAX], id[16], pid[16], command[PATH_MAX];
+    char name[OPTION_NAME_MAX], pid[16], command[PATH_MAX];
     bool is_set = plan->patterns == NULL || share_departures();
 
     for (size_t i = 0; i < option_count; i++) {
@@ -584,11 +558,10 @@ int launch_plan_export(const struct launch_plan *plan, int monitor)
     if (r->data != NULL && r->command->id == COMMAND_RUN && typed_is_blank(getenv("DUST_TRANSACTIONS"))) {
         is_set = is_set && set("DUST_TRANSACTIONS", "auto");
     }
-    snprintf(id, sizeof id, "%d", monitor);
     snprintf(pid, sizeof pid, "%d", plan->pid);
     is_set = is_set && set("DUST_DB", plan->patterns != NULL ? plan->patterns : r->db) &&
              set("DUST_MEMBER", names_member ? plan->member : NULL) && set(RUN_VARIABLE, pid) &&
-             set(MONITOR_VARIABLE, monitor >= 0 ? id : NULL) && set(LOCAL_FILES_VARIABLE, plan->member) &&
+             set(REQUIRED_VARIABLE, required_variables(plan)) && set(LOCAL_FILES_VARIABLE, plan->member) &&
              set(HELPER_VARIABLE, realpath("/proc/self/exe", command)) &&
              set(DEFERS_VARIABLE, plan_has_services(&plan->host) || plan->program.is_supervised ? "1" : NULL) &&
              prepend("LD_LIBRARY_PATH", plan->program.library_folder) && prepend("LD_PRELOAD", plan->program.library);

@@ -17,15 +17,13 @@ struct launch_plan {
     struct plan host; /* its `patterns` are set if the member holds several files */
     struct program program;
     struct sync_settings *files; /* NULL without a lock */
-    bool stays;                  /* this process remains as an ancestor of the program, for a view or to supervise it */
+    bool watches_writes;         /* see unseen_writes.h */
 
     pid_t pid;            /* of `dust run` */
     const char *patterns; /* NULL: none */
     const char *member;   /* the absolute path of its first database, which may not exist yet; NULL: none */
     bool splits_commits;
-    bool is_new_member;       /* it did not exist before this start */
-    const char *new_database; /* one that is missing or has no data yet, or NULL */
-    const char *awaited; /* a member that has to run before the program starts, besides one with services; or NULL */
+    bool is_new_member; /* it did not exist before this start */
 };
 
 /* Checks the flags, and chooses the member and how to run the program.
@@ -42,8 +40,7 @@ typedef void (*planned_member_fn)(void *ctx, const char *path, bool may_create);
  * once. An added database stands for its member's first one. */
 void launch_plan_visit_members(const struct launch_plan *plan, enum reach reach, planned_member_fn visit, void *ctx);
 
-/* Writes the program's environment, which the host processes read too. `monitor` is the id of monitor.h. Returns an exit
- * code. */
-int launch_plan_export(const struct launch_plan *plan, int monitor);
+/* Writes the program's environment, which the host reads too. Returns an exit code. */
+int launch_plan_export(const struct launch_plan *plan);
 
 #endif

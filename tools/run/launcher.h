@@ -1,4 +1,4 @@
-/* launcher - the process between `dust run` and its program, when `dust run` stays (foreground.h).
+/* launcher - the process between `dust run` and its program (foreground.h).
  *
  * It has one thread, does nothing that could block, and is the subreaper of all the program's processes. So it can stop
  * them on time, whatever has happened to `dust run`. All three are in one process group, and share the terminal.

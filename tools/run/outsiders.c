@@ -15,7 +15,7 @@
 #include "tools/common/shell_word.h"
 #include "tools/doctor/local_findings.h"
 #include "tools/dust/ready.h"
-#include "tools/run/sweep.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/hand_out_mark.h"
@@ -258,6 +258,15 @@ static bool reports_opens_by_path(void)
     return has_event;
 }
 
+/* Returns the processor time that this thread has used. */
+static uint64_t processor_us(void)
+{
+    struct timespec used = {0};
+
+    clock_gettime(CLOCK_THREAD_CPUTIME_ID, &used);
+    return (uint64_t)used.tv_sec * 1000000 + (uint64_t)used.tv_nsec / 1000;
+}
+
 static void *run_watch(void *unused)
 {
     struct pollfd fds[] = {{watch.stop, POLLIN, 0}, {watch.events, POLLIN, 0}};
@@ -266,17 +275,17 @@ static void *run_watch(void *unused)
 
     watch.needs_writer = reports_opens_by_path() || (trap != NULL && strcmp(trap, "all") != 0);
     while (fds[0].revents == 0) {
-        uint64_t began_us = sweep_processor_us();
+        uint64_t began_us = processor_us();
         bool has_open = count_events();
 
         if (hand_out_is_marked(watch.first)) {
             follow_databases(false);
         } else if (has_open && clock_ms() >= next_search_ms) {
             open_files_visit_newest(NEWEST_PROCESSES, note_holder, NULL);
-            next_search_ms = clock_ms() + (sweep_processor_us() - began_us) * ROUND_SHARE / 1000;
+            next_search_ms = clock_ms() + (processor_us() - began_us) * ROUND_SHARE / 1000;
         } else if (clock_ms() >= next_round_ms) {
             follow_databases(true);
-            next_round_ms = clock_ms() + ROUND_MS / 2 + (sweep_processor_us() - began_us) * ROUND_SHARE / 1000;
+            next_round_ms = clock_ms() + ROUND_MS / 2 + (processor_us() - began_us) * ROUND_SHARE / 1000;
             report_due();
         }
         poll(fds, 2, ROUND_MS);

@@ -15,6 +15,7 @@
 #include "tools/view/status_page.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/run_variables.h"
 
 #define LINK_INSTEAD                                                                                                   \
     "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"
@@ -121,29 +122,12 @@ static int choose_library(struct program *program, int (*find)(char path[PATH_MA
     return EXIT_OK;
 }
 
-/* Arranges to load the extension into the program, or refuses one that would ignore LD_PRELOAD. Returns an exit
- * code. */
-static int choose_preload(struct program *program, struct program_traits traits)
+static int refuse_privileged(const struct program *program)
 {
-    if (is_privileged(program->path)) {
-        return complain(EXIT_FAILED,
-            "cannot load dust into %s: it is set-user-ID, set-group-ID or has file capabilities, so LD_PRELOAD is "
-            "ignored. Make the program load the extension itself",
-            program->path);
-    }
-    if (traits.is_static) {
-        return complain(EXIT_FAILED,
-            "cannot load dust into %s: it is statically linked. If it or a program that it starts has SQLite, add "
-            "--builtin-sqlite",
-            program->path);
-    }
-    if (traits.is_go && program->has_files) {
-        log_warning("dust cannot see the flushes of %s, because it is a Go program, so only its commits wait for its "
-                    "files. Add --builtin-sqlite",
-            program->path);
-    }
-    program->has_extension = true;
-    return choose_library(program, preloading_find_run);
+    return complain(EXIT_FAILED,
+        "cannot load dust into %s: it is set-user-ID, set-group-ID or has file capabilities, so LD_PRELOAD is "
+        "ignored. Make the program load the extension itself",
+        program->path);
 }
 
 /* Builds the view's filter, and gives it to the program if it works on this machine. Returns a DUST_ code. */
@@ -166,77 +150,61 @@ static int prepare_view(struct program *program, enum filter_scope scope, struct
     return DUST_OK;
 }
 
-static int refuse_own_sqlite(const char *why)
+/* Gives the program only the preloaded library, because there is no filter, for the reason `why`. A dynamically linked
+ * program with its own SQLite still runs, because it may load dust itself. Returns an exit code. */
+static int choose_without_view(struct program *program, enum program_way way, const char *why)
 {
-    return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s. " LINK_INSTEAD, why);
-}
+    struct program_traits traits = program_traits_of(program->path);
+    bool can_preload = !traits.is_static && preloading_fit(program->path) != FIT_NONE;
 
-/* Falls back to the preloaded library where the view does not work, for the reason `why`. A program that was not said
- * to need the view may also load dust itself, so it still runs where there is none. */
-static int choose_without_view(struct program *program, struct program_traits traits, enum fit fit, const char *why)
-{
-    bool can_preload = !traits.is_static && fit != FIT_NONE;
-
-    if (traits.has_own_sqlite && !can_preload) {
-        return refuse_own_sqlite(why);
+    if (way == WAY_LIBRARY && (!can_preload || traits.has_own_sqlite)) {
+        return complain(
+            EXIT_USAGE, "%s needs the view, so it cannot run with --trap none. Leave that out", program->path);
     }
-    if (fit == FIT_NONE) {
+    if (way == WAY_VIEW || (traits.has_own_sqlite && !can_preload)) {
+        return complain(EXIT_FAILED, "cannot run a program with its own SQLite here: %s. " LINK_INSTEAD, why);
+    }
+    if (traits.is_static) {
+        return complain(EXIT_FAILED, "cannot run %s here, because a statically linked program needs the view: %s",
+            program->path, why);
+    }
+    if (!can_preload) {
         return complain(EXIT_FAILED,
             "cannot run %s here, because the static command needs the view: %s. For a program that uses glibc and "
             "the system's libsqlite3, install dust from its deb or tarball, which need no view",
             program->path, why);
     }
     if (traits.has_own_sqlite) {
-        log_warning("%s has its own SQLite, which dust cannot reach here: %s. " LINK_INSTEAD, program->path, why);
-    } else {
-        log_warning("dust replicates only those programs that %s starts which use the system's libsqlite3, because "
-                    "the view is not available: %s",
+        log_warning("%s has its own SQLite, which cannot write here: %s. " LINK_INSTEAD, program->path, why);
+    } else if (traits.is_go && program->has_files) {
+        log_warning("dust cannot see the flushes of %s, because it is a Go program, so only its commits wait for its "
+                    "files. It needs the view: %s",
             program->path, why);
+    } else if (way == WAY_BOTH && program->has_files) {
+        log_warning("only the system's libsqlite3 can write, and dust does not see the flushes of Go and static "
+                    "programs, because the view is not available: %s",
+            why);
     }
-    return choose_preload(program, traits);
+    program->has_extension = true;
+    return choose_library(program, preloading_find_run);
 }
 
-static int choose_only_library(struct program *program, struct program_traits traits, enum fit fit)
-{
-    if (fit == FIT_NONE || traits.has_own_sqlite) {
-        return complain(
-            EXIT_USAGE, "%s needs the view, so it cannot run with --trap none. Leave that out", program->path);
-    }
-    return choose_preload(program, traits);
-}
-
-/* Chooses between the preloaded extension, the view, and both. Returns an exit code. */
+/* Gives the program the filter and a library, as far as the flags and the machine allow. Returns an exit code. */
 static int choose_way(struct program *program, enum program_way way, enum filter_scope scope)
 {
-    struct program_traits traits = {0};
-    enum fit fit = FIT_NONE;
-    bool is_preload_enough;
     struct err e;
-    int rv;
 
-    if (way != WAY_VIEW) {
-        traits = program_traits_of(program->path);
-        fit = preloading_fit(program->path);
+    if (is_privileged(program->path)) {
+        return refuse_privileged(program);
     }
     if (way == WAY_LIBRARY) {
-        return choose_only_library(program, traits, fit);
+        return choose_without_view(program, way, "leave out --trap none");
     }
-    is_preload_enough = way == WAY_BY_PROGRAM && fit == FIT_GOOD && !traits.has_own_sqlite;
-
-    /* choose_preload() refuses a privileged program, and says why. */
-    if (is_preload_enough || is_privileged(program->path)) {
-        return choose_preload(program, traits);
+    if (prepare_view(program, scope, &e) != DUST_OK) {
+        return choose_without_view(program, way, e.text);
     }
-    rv = prepare_view(program, scope, &e);
-    if (rv == DUST_OK) {
-        /* A program in the view gets a library too: the one with the extension for --data, or else libdust-retry. */
-        program->has_extension = way == WAY_BOTH && fit == FIT_GOOD;
-        return choose_library(program, program->has_extension ? preloading_find_data : preloading_find_retry);
-    }
-    if (way == WAY_VIEW) {
-        return refuse_own_sqlite(e.text);
-    }
-    return choose_without_view(program, traits, fit, e.text);
+    program->has_extension = way == WAY_BOTH && preloading_fit(program->path) == FIT_GOOD;
+    return choose_library(program, program->has_extension ? preloading_find_data : preloading_find_retry);
 }
 
 static bool begins_step(const char *word)
@@ -298,6 +266,18 @@ int program_find(struct program *program, char **args, enum program_way way, enu
     return rv == EXIT_OK ? choose_way(program, way, scope) : rv;
 }
 
+/* systemd names the process for which its sockets and its watchdog are meant. That was `dust run`, and is now this one. */
+static void take_over_variable(const char *name)
+{
+    const char *meant = getenv(name), *run = getenv(RUN_VARIABLE);
+    char own[16];
+
+    if (meant != NULL && run != NULL && strcmp(meant, run) == 0) {
+        snprintf(own, sizeof own, "%d", getpid());
+        setenv(name, own, 1);
+    }
+}
+
 int program_execute(const struct program *program)
 {
     int rv = run_steps(program);
@@ -311,6 +291,8 @@ int program_execute(const struct program *program)
         snprintf(byte, sizeof byte, "%lld", (long long)program->stuck_byte);
         setenv(STUCK_SIGN_VARIABLE, byte, 1);
     }
+    take_over_variable("LISTEN_PID");
+    take_over_variable("WATCHDOG_PID");
     execv(program->path, program->args);
     return complain(
         errno == ENOENT ? EXIT_NOT_FOUND : EXIT_NOT_EXECUTABLE, "cannot run %s: %s", program->path, strerror(errno));

@@ -1,10 +1,12 @@
 /* program - finds the program of `dust run`, and chooses how dust reaches its SQLite.
  *
- * A program with the system's SQLite gets a small library (preload.c) before its own (LD_PRELOAD, ld.so(8)), which the
- * environment tells which databases are meant. The dynamic linker ignores that for programs with more rights than who
- * starts them, and programs without a dynamic linker have nobody to do it: both are refused, rather than run without
- * being replicated. A program with its own SQLite gets a view instead (tools/view/view.h). With --data, a program
- * gets both (system_sqlite.c). */
+ * Every program gets a seccomp filter and a preloaded library (LD_PRELOAD, ld.so(8)). The library puts the extension into the
+ * system's SQLite (tools/preload/system_sqlite.h), and the filter gives any other SQLite a view (tools/view/view.h).
+ *
+ * Failure cases
+ *   - The machine has no filter, or --trap is none: the library works alone, and only the system's SQLite can write
+ *     (unseen_writes.h). A program that cannot load the library is then refused.
+ *   - The program has more rights than who starts it, so the dynamic linker ignores LD_PRELOAD: it is refused. */
 #ifndef DUST_TOOLS_RUN_PROGRAM_H
 #define DUST_TOOLS_RUN_PROGRAM_H
 
@@ -41,7 +43,6 @@ struct program {
 
 /* What the flags ask for. */
 enum program_way {
-    WAY_BY_PROGRAM, /* the library or the view, whichever suits the program's file */
     WAY_BOTH,
     WAY_VIEW,
     WAY_LIBRARY,

@@ -23,7 +23,7 @@ static bool open_member(const char *path, bool may_create)
 {
     struct err e;
 
-    if (!hosting_open(path, may_create, false)) {
+    if (!hosting_open(path, may_create)) {
         return false;
     }
     if (placeholder_use(path, &e) != DUST_OK) {

@@ -1,7 +1,6 @@
 /* dust run -- PROGRAM …: a program that cannot be told to load an extension, with its databases going through dust.
  *
- * The command replaces itself with the program, and leaves a monitor behind (monitor.h), unless a view or the program's supervision
- * needs it to stay (foreground.h). PROCESSES.md draws the processes. */
+ * The command stays as an ancestor of the program (foreground.h). PROCESSES.md draws the processes. */
 #include "tools/run/run.h"
 #include "tools/doctor/retired_member.h"
 
@@ -19,19 +18,16 @@
 #include "tools/pause/lost_state.h"
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
-#include "tools/run/monitor.h"
-#include "tools/run/plain_watch.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/util/patterns.h"
 #include "vfs/util/refusals.h"
 
 /* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
-static void make_directory(void *ctx, const char *path, bool may_create)
+static void make_directory(void *unused, const char *path, bool may_create)
 {
-    const struct launch_plan *plan = ctx;
-
-    if (may_create && (plan->stays || plan->host.request->join != NULL || is_directory_member(path))) {
+    (void)unused;
+    if (may_create) {
         directory_make_parents(path);
     }
 }
@@ -89,11 +85,10 @@ int run_run(struct request *r)
             r->data != NULL ? r->data : plan.member);
     }
     reload_watch_begin(&plan.host);
-    plain_watch_init(&plan);
     if (plan.files != NULL) {
         empty_directories_note_missing(plan.files->paths);
     }
-    launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, &plan);
+    launch_plan_visit_members(&plan, REACH_EXPANSION, make_directory, NULL);
     if (plan.member != NULL) {
         local_files_reset_if_full(plan.member);
         refusals_forget_own(plan.member);
@@ -104,15 +99,9 @@ int run_run(struct request *r)
     if (plan.patterns != NULL) {
         describe_start(&plan);
     }
-    rv = launch_plan_export(&plan, plan.patterns != NULL ? monitor_share() : -1);
+    rv = launch_plan_export(&plan);
     if (rv != EXIT_OK) {
         return rv;
     }
-    if (plan.stays) {
-        rv = foreground_run(&plan);
-        plain_watch_finish();
-        return rv;
-    }
-    rv = plan.patterns != NULL ? monitor_start(&plan) : EXIT_OK;
-    return rv == EXIT_OK ? program_execute(&plan.program) : rv;
+    return foreground_run(&plan);
 }

@@ -35,6 +35,7 @@
 #include "tools/run/run_proof.h"
 #include "tools/run/run_record.h"
 #include "tools/run/signals.h"
+#include "tools/run/unseen_writes.h"
 #include "vfs/file/other_members.h"
 #include "vfs/file/stuck_sign.h"
 #include "vfs/util/clock.h"
@@ -465,7 +466,9 @@ static int await_start(struct loop *l)
         l->settings.tick(l->settings.ctx);
         report(l, PROGRAM_WAITING);
     }
-    if (!is_to_end(l)) {
+    if (l->settings.is_joining(l->settings.ctx)) {
+        catch_up_skip(l->settings.plan);
+    } else if (!is_to_end(l)) {
         catch_up_await(l->settings.plan, false, tick_while_waiting, l);
     }
     return EXIT_OK;
@@ -475,6 +478,7 @@ static int await_start(struct loop *l)
 
 struct run {
     struct program_view view;
+    struct unseen_writes unseen;
     enum stuck_cause stuck;
     uint64_t began_ms, looked_ms;
     uint64_t kill_ms; /* it has been told to stop, and is killed then; 0: it has not */
@@ -676,7 +680,8 @@ static void watch(struct loop *l, struct run *run)
     bool is_stopping;
 
     l->settings.tick(l->settings.ctx);
-    if (run->kill_ms != 0 && clock_ms() >= run->kill_ms) {
+    unseen_writes_look(&run->unseen, l->settings.launcher->pid);
+    if (run->unseen.is_found || (run->kill_ms != 0 && clock_ms() >= run->kill_ms)) {
         launcher_signal(l->settings.launcher, SIGKILL);
     }
     if (run->kill_ms == 0 && sync_phase() == SYNC_FAILED && !l->has_left) {
@@ -732,6 +737,7 @@ static void launch(struct loop *l, struct run *run)
         kept_edits_end(l->first, l->claim.name);
         pausing_forget();
     }
+    unseen_writes_begin(&run->unseen, l->settings.plan);
     program_view_launch(&run->view, l->settings.plan, rules_of(l), deadline);
 }
 
@@ -772,6 +778,9 @@ static void log_kill(const struct loop *l, const struct run *run, const struct p
 /* Logs what dust has done to end the program, and hints at why it may have ended by itself. */
 static void log_end(const struct loop *l, const struct run *run, const struct program_end *end)
 {
+    if (run->unseen.is_found) {
+        return; /* the log has the reason */
+    }
     if (end->was_killed) {
         log_kill(l, run, end);
     }
@@ -808,7 +817,7 @@ static bool plan_next_run(struct loop *l, const struct run *run, const struct pr
     bool is_unhealthy = run->verdict != VERDICT_KEEP && run->verdict != VERDICT_OBSTRUCTED;
     char ending[ENDING_SIZE];
 
-    if (is_to_end(l) || !l->claim.waits || (run->view.has_stopped && !l->request->restart)) {
+    if (is_to_end(l) || !l->claim.waits || run->unseen.is_found || (run->view.has_stopped && !l->request->restart)) {
         return false;
     }
 
@@ -908,7 +917,9 @@ static bool run_program(struct loop *l, struct program_end *end)
         watch(l, &run);
     }
     signals_ended(end->status);
-    if (end->has_lapsed) { /* a commit in the view may be waiting for the majority that has gone */
+
+    /* A call in the view may be waiting for a majority that has gone, or for the join. */
+    if (end->has_lapsed || l->settings.is_joining(l->settings.ctx)) {
         signals_limit_next_step();
     }
     l->ran_ms = clock_ms() - run.began_ms;
@@ -918,6 +929,7 @@ static bool run_program(struct loop *l, struct program_end *end)
     server_stop(run.view.server);
     rules = rules_of(l);
     settle_at_exit(&rules); /* while the lock is still held */
+    unseen_writes_finish(&run.unseen);
     recall_borrowers(l, end);
 
     /* Files can be stored only under a valid lock. */
@@ -927,7 +939,7 @@ static bool run_program(struct loop *l, struct program_end *end)
         store_last_files(l);
         describe_data(l);
     }
-    if (run.view.has_stopped || is_cut_short(&run, end)) {
+    if (run.view.has_stopped || run.unseen.is_found || is_cut_short(&run, end)) {
         end->status = W_EXITCODE(EXIT_FAILED, 0);
     }
     runs_again = plan_next_run(l, &run, end);

@@ -1,10 +1,11 @@
-/* run_loop - starts the program of a `dust run` that stays (foreground.h), watches it, and starts it again if that is due.
+/* run_loop - starts the program of `dust run` (foreground.h), watches it, and starts it again if that is due.
  *
  *   waiting ──the back-off is over, and the lock, if any, is taken──▶ running ──the program has ended──▶ finished
  *   running ──the lock lapses, is lost or is to move; an obstacle──▶ the program is stopped ──▶ waiting
  *   running ──it fails its health check──▶ the program is stopped ──▶ waiting, with a back-off
  *   running ──it cannot write again, with --restart──▶ the program is stopped ──▶ waiting, with a back-off
  *   running ──it ends, with --restart──▶ waiting, with a back-off
+ *   running ──it writes a database without dust (unseen_writes.h)──▶ the program is killed ──▶ finished
  *   running ──`dust pause`──▶ the program is stopped ──▶ waiting ──the lock is taken again──▶ paused ──`dust resume`──▶ running
  *
  * While it is paused, it holds the lock, hands the directory to the operator (pausing.h), and lets `dust exec` run commands.
@@ -41,6 +42,7 @@ struct run_loop_settings {
     const struct launcher *launcher;
     void (*tick)(void *ctx); /* several times a second, and before each start of the program */
     bool (*hosts_member)(void *ctx);
+    bool (*is_joining)(void *ctx); /* then any use of the member waits */
     void *ctx;
 };
 

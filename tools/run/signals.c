@@ -120,8 +120,7 @@ static void take(const siginfo_t *info)
     pthread_mutex_unlock(&state.mutex);
 }
 
-/* Ends the process without the main thread, after an archive's last upload. */
-static _Noreturn void give_up(void)
+void signals_give_up(void)
 {
     int saved = stop_rescue(), status = state.status;
 
@@ -156,7 +155,7 @@ static void *take_signals(void *unused)
             take(&info);
         }
         if (state.give_up_ms != 0 && clock_ms() >= state.give_up_ms && !state.is_finishing) {
-            give_up();
+            signals_give_up();
         }
     }
     return unused;

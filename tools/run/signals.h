@@ -1,4 +1,4 @@
-/* signals - the signals and the exit status of a `dust run` that stays (foreground.h).
+/* signals - the signals and the exit status of `dust run` (foreground.h).
  *
  * One thread takes all signals but those of job control. That also works in process 1 of a container.
  *
@@ -45,6 +45,9 @@ bool signals_take_sighup(void);
 bool signals_launching(void);
 void signals_launched(pid_t program);
 void signals_ended(int status); /* as from waitpid */
+
+/* Ends the process at once, as the program has ended, after an archive's last upload. Any thread. */
+_Noreturn void signals_give_up(void);
 
 /* Returns the exit code for a status from waitpid. If that is a signal, this process dies of it at the very end. */
 int signals_finish(int status);

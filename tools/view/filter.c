@@ -256,20 +256,23 @@ bool filter_translate(uint32_t architecture, long *call)
 }
 
 /* This comes before libseccomp's program, whose rules cannot test that a part of an argument differs from a value. */
-static const struct sock_filter pass_marked_opens[] = {
+static const struct sock_filter pass_marked_calls[] = {
     BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, nr)),
-    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_openat, 0, 3),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_openat, 3, 0),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_unlinkat, 2, 0),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_linkat, 1, 0),
+    BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, SYS_renameat2, 0, 3),
     BPF_STMT(BPF_LD | BPF_W | BPF_ABS, offsetof(struct seccomp_data, args) + UPPER_HALF),
     BPF_JUMP(BPF_JMP | BPF_JEQ | BPF_K, UNTRAPPED >> 32, 0, 1),
     BPF_STMT(BPF_RET | BPF_K, SECCOMP_RET_ALLOW),
 };
 
-/* Writes the BPF program into `out`, behind pass_marked_opens. libseccomp exports only to a descriptor, so it goes
+/* Writes the BPF program into `out`, behind pass_marked_calls. libseccomp exports only to a descriptor, so it goes
  * through a file in memory. Returns 0 or an errno value. */
 static int export_program(struct compiler *c, struct sock_fprog *out)
 {
     int fd = memfd_create("dust-filter", MFD_CLOEXEC);
-    bool has_begun = fd >= 0 && write(fd, pass_marked_opens, sizeof pass_marked_opens) > 0;
+    bool has_begun = fd >= 0 && write(fd, pass_marked_calls, sizeof pass_marked_calls) > 0;
     int error = has_begun ? -c->lib->export_bpf(c->ctx, fd) : errno;
     off_t size = fd >= 0 && error == 0 ? lseek(fd, 0, SEEK_END) : 0;
 

@@ -1,4 +1,4 @@
-# `dust run --builtin-sqlite`. It is a part of the command, and loads libseccomp when it is used.
+# The view of `dust run`. It is a part of the command, and loads libseccomp when it is used.
 seccomp = dependency('libseccomp', version: '>=2.5', static: static)
 seccomp_headers = seccomp.partial_dependency(compile_args: true, includes: true)
 view_sources = files(

@@ -42,11 +42,17 @@ static bool is_note(const char *path)
            strstr(path, DATA_SUFFIX "/" DATA_WRITES) != NULL;
 }
 
-/* A program that has loaded dust makes the library's calls too. Only as the host does that touch a database's own name. */
+/* A program that has loaded dust makes the library's calls too. Only as the host does that touch a database's own name.
+ * Where `dust run` has loaded it, those calls are marked, and do not come here. */
 static bool is_dusts_own(const struct view_table *list, const struct caller *c, const char *path)
 {
-    return caller_has_extension(c) && (path_is_in_state(path) || names_is_journal(path) || caller_is_command(c) ||
-                                          list->settings.host_of(path) == caller_process(c));
+    if (!caller_has_extension(c)) {
+        return false;
+    }
+    if (path_is_in_state(path) || names_is_journal(path) || caller_is_command(c)) {
+        return true;
+    }
+    return caller_has_dust(c) && list->settings.host_of(path) == caller_process(c);
 }
 
 /* It may become a database at any moment. */

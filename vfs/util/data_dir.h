@@ -15,7 +15,7 @@
 #define DATA_OTHERS "databases"
 #define DATA_INCOMING "incoming"
 #define DATA_LOCAL_FILES "local-files"
-#define DATA_PLAIN_FILES "plain-files"
+#define DATA_PLAIN_FILES "plain-files" /* version 0.8.0 writes it */
 #define DATA_REFUSALS "refusals"
 #define DATA_UNUSED "unused" /* only version 0.3.0 writes it */
 #define DATA_PLACEHOLDER "placeholder"

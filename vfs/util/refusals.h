@@ -17,7 +17,7 @@
 #define REFUSALS_OUTSIDER_S 90000 /* a little over a day, so that a nightly job stays listed */
 
 enum refusal_kind {
-    REFUSAL_OWN_SQLITE,       /* a SQLite without dust has a database open for writing */
+    REFUSAL_FORMER,           /* version 0.8.0 writes it */
     REFUSAL_CONFLICT,         /* a transaction has read, and cannot write because of another one */
     REFUSAL_CONFLICT_IN_VIEW, /* the same, where --transactions has no effect */
     REFUSAL_UNUSED,           /* version 0.6.0 writes it */

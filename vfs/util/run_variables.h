@@ -5,6 +5,10 @@
 #define RUN_VARIABLE "LIBDUST_RUN_PID" /* the pid of `dust run`, which tells its programs from those of another */
 #define LOCAL_FILES_VARIABLE "LIBDUST_RUN_LOCAL_FILES" /* the member's first database */
 
+/* The names of the variables that give the scope and the lock, with ':' between them. A process that has lost one of them gets the
+ * view instead of the extension. */
+#define REQUIRED_VARIABLE "LIBDUST_RUN_REQUIRED"
+
 /* Set under `dust exec`: the pid of the member's host process, or 0. */
 #define JOB_VARIABLE "LIBDUST_RUN_JOB"
 

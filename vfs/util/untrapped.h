@@ -4,8 +4,8 @@
 
 #include <stdint.h>
 
-/* The call has this in the upper half of one of its 32-bit arguments, which the kernel ignores: the command of fcntl, the directory
- * of openat, or the flags of newfstatat or preadv2. Every call sets that argument, so none has it by accident. */
+/* The call has this in the upper half of one of its 32-bit arguments, which the kernel ignores: the command of fcntl, the first directory
+ * of openat, unlinkat, linkat or renameat2, or the flags of newfstatat or preadv2. Every call sets that argument, so none has it by accident. */
 #define UNTRAPPED ((uint64_t)0x64757374 << 32)
 
 /* The name of a mapping, by which the view knows that a process marks the opens of its extension. */
