@@ -102,7 +102,7 @@ static bool may_drop(struct node *n, raft_index last)
     bool has_waited = node_now(n) - n->erasure->retired_ms >= PATIENCE_MS;
 
     return n->ticks * TICK_MS >= START_MS && node_is_led(n) && !retention_member_reads(n, last, has_waited) &&
-           archivers_have_read(n, last) && !archivers_await_member(n);
+           archivers_have_read(n, last) && !archivers_await_member(n, last);
 }
 
 /* Works towards a snapshot that drops the entries up to `last`. */

@@ -158,18 +158,45 @@ static bool asks_for_another(const struct owning_member_settings *s, const char 
     return s->joins || address_read(s->bind, &a, NULL) != DUST_OK || a.port != 0;
 }
 
+static bool is_above(const char *root, const char *first)
+{
+    OFF_STACK(char, outside, FIRST_PATH_SIZE);
+
+    return root[1] != '\0' && owning_member_by_directory(root, outside) && strcmp(outside, first) == 0;
+}
+
+/* A match_fn. */
+static bool belongs_to(void *first, const char *database)
+{
+    OFF_STACK(char, own, FIRST_PATH_SIZE);
+
+    return strcmp(database, first) == 0 ||
+           (label_exists(database) && owning_member_by_label(database, own, NULL) == DUST_OK &&
+               strcmp(own, first) == 0);
+}
+
+int owning_member_check_claim(
+    const char *root, const struct owning_member_settings *s, const char *first, struct err *e)
+{
+    OFF_STACK(char, everything, PATH_SIZE + 2);
+    bool is_named = s->bind == NULL || (!s->joins && has_address(first, s->bind));
+
+    snprintf(everything, PATH_SIZE + 2, "%s/*", root);
+    if (is_named || !is_above(root, first) ||
+        matches_visit_members(everything, REACH_NEAR, belongs_to, (void *)first)) {
+        return DUST_OK;
+    }
+    return err_set(e, DUST_EXISTS,
+        "%s is below the member %s, which has no data there. To use that member, name it with --member (DUST_MEMBER). "
+        "Otherwise run `dust leave` on it",
+        root, first);
+}
+
 /* Applies rule 4 of the header. `root` is the directory that holds all that the patterns match. */
 static bool by_directory(
     const char *path, const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])
 {
-    OFF_STACK(char, outside, FIRST_PATH_SIZE);
-    bool is_above;
-
-    if (!owning_member_by_directory(path, first)) {
-        return false;
-    }
-    is_above = owning_member_by_directory(root, outside) && strcmp(outside, first) == 0;
-    if (is_above && root[1] != '\0' && asks_for_another(s, first)) {
+    if (owning_member_by_directory(path, first) && is_above(root, first) && asks_for_another(s, first)) {
         first[0] = '\0';
     }
     return first[0] != '\0';
@@ -251,6 +278,13 @@ static int check_new_member(const char *path, const struct owning_member_setting
         "a new member needs a pattern that begins with a directory. Use DUST_DB='%s', or give that to --db", line);
 }
 
+/* Each file of a pattern with one name can begin a cluster. So it goes to another's member only if `bind` names that, or if there is no
+ * `bind` and the member has several databases already. */
+static bool takes_namesakes(const struct census *c)
+{
+    return c->is_named || (c->settings->bind == NULL && c->n != 0 && root_is_fixed(c->found));
+}
+
 /* Applies rules 5 and 6 of the header. `first` is left as it is if the file has no member. */
 static int by_patterns(
     const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
@@ -259,8 +293,10 @@ static int by_patterns(
 
     c->settings = s;
     c->path = path;
-    if (!patterns_match_one_name_anywhere(s->patterns)) {
-        count_around_file(c);
+    count_around_file(c);
+
+    if (patterns_match_one_name_anywhere(s->patterns) && !takes_namesakes(c)) {
+        return check_new_member(path, s, e);
     }
     if (c->is_named || c->n == 1) {
         memcpy(first, c->found, FIRST_PATH_SIZE);
@@ -284,12 +320,20 @@ static int by_place(
     const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE], struct err *e)
 {
     OFF_STACK(char, root, PATH_SIZE);
+    int rv;
 
     if (s->patterns == NULL) {
         return owning_member_by_directory(path, first) ? DUST_OK : DUST_NOTFOUND;
     }
     patterns_root(s->patterns, path, root);
-    return by_directory(path, root, s, first) ? DUST_OK : by_patterns(path, s, first, e);
+    if (!by_directory(path, root, s, first)) {
+        return by_patterns(path, s, first, e);
+    }
+    rv = owning_member_check_claim(root, s, first, e);
+    if (rv != DUST_OK) {
+        first[0] = '\0';
+    }
+    return rv;
 }
 
 static bool by_moved_label(const char *path, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE])

@@ -10,7 +10,7 @@
  *      file name and there is nothing to join.
  *
  * A member above the directory that the patterns begin with, or above the file if they match anywhere, is passed over if the settings
- * ask for another member.
+ * ask for another member. If it has no data there, and they come with a join or with port 0, that is an error.
  *
  * Invariant: without `bind`, a matching file is never left plain beside a member. If several could be meant, that is an error.
  *
@@ -45,6 +45,10 @@ int owning_member_of_file(
  * Returns the number of members that it has seen, up to 2. */
 unsigned owning_member_of_patterns(
     const char *root, const struct owning_member_settings *s, char first[FIRST_PATH_SIZE]);
+
+/* DUST_EXISTS: the member `first` is above the directory `root`, has no data there, and may not be the one that the settings mean. */
+int owning_member_check_claim(
+    const char *root, const struct owning_member_settings *s, const char *first, struct err *e);
 
 /* If the disk cannot tell, the answer is yes, so that a member is never taken for a plain database. */
 bool member_has_data_directory(const char *path);

@@ -273,14 +273,25 @@ static raft_index last_command(const struct node *n, raft_index index)
     return entry != NULL ? index : 0;
 }
 
-bool archivers_await_member(const struct node *n)
+/* Only the leader knows what the others have stored. A follower keeps the entries for a silent one, in case it comes to lead. */
+static bool may_lack_entries(const struct node *n, unsigned i, uint64_t index)
 {
-    const struct raft_configuration *conf = &n->raft.configuration;
     struct health_line line;
 
-    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        if (s->id != n->self.id && !health_table_fresh(n, s->id, &line) &&
-            health_table_has_archived(n, s->id, RETURN_MS)) {
+    if (node_is_leader(n)) {
+        return inside_match(&n->raft, i) < index;
+    }
+    return !health_table_fresh(n, n->raft.configuration.servers[i].id, &line);
+}
+
+bool archivers_await_member(const struct node *n, uint64_t index)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    for (unsigned i = 0; i < conf->n; i++) {
+        raft_id id = conf->servers[i].id;
+
+        if (id != n->self.id && health_table_has_archived(n, id, RETURN_MS) && may_lack_entries(n, i, index)) {
             return true;
         }
     }

@@ -61,8 +61,8 @@ uint64_t archivers_first_kept(struct node *n, uint64_t disk_bytes);
 /* Does an archiver still need an entry from `first` to `last`? Event loop thread only. */
 bool archivers_need(struct node *n, uint64_t first, uint64_t last);
 
-/* Has another member that archives gone silent, so lately that it may be restarting? Event loop thread only. */
-bool archivers_await_member(const struct node *n);
+/* May another member that has lately archived still lack entries up to this index? Event loop thread only. */
+bool archivers_await_member(const struct node *n, uint64_t index);
 
 /* May the entries up to this index go, without leaving any archiver or feed with a gap? Event loop thread only. */
 bool archivers_have_read(struct node *n, uint64_t index);

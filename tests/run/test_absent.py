@@ -151,7 +151,7 @@ def test_a_prepared_database_becomes_the_clusters(box, way, command):
 def test_a_prepared_database_from_outside_is_refused_until_it_is_removed(box):
     begin(box)
     seed = make_seed(box, "app.db")
-    assert "Remove it or move it away" in shell(box, CREATE, code=None)
+    assert "Move it away" in shell(box, CREATE, code=None)
     assert Path(box.path("app.db")).read_bytes() == seed
     shell(box, "rm app.db; " + CREATE)
     assert tables(box) == ["t"]

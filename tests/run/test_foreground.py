@@ -22,7 +22,8 @@ int main(int argc, char **argv)
 {
     sqlite3 *db;
     return sqlite3_open(argv[1], &db) != 0 ||
-           sqlite3_exec(db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)", 0, 0, 0) != 0 || (argc > 2 && pause());
+           sqlite3_exec(db, "CREATE TABLE t(x); INSERT INTO t VALUES(1)", 0, 0, 0) != 0 ||
+           (argc > 3 && sqlite3_close(db)) || (argc > 2 && pause());
 }
 """
 
@@ -73,7 +74,7 @@ def test_without_the_filter_the_write_of_another_sqlite_fails(box, own_sqlite, h
 
 
 @pytest.mark.parametrize("how", ["flag", "machine"])
-@pytest.mark.parametrize("rest", ["", "and stays"], ids=["short", "long"])
+@pytest.mark.parametrize("rest", ["", "stays", "closes and stays"], ids=["short", "long", "closed"])
 def test_without_the_filter_a_static_writer_is_stopped(box, own_sqlite, how, rest):
     script = f"{own_sqlite('-static')} app.db {rest}; true"
     arguments = without_filter(how, "--db", "./*.db", "--bind", address(), "--restart", "--", "sh", "-c", script)

@@ -37,6 +37,30 @@ def test_a_forgotten_member_does_not_override_a_join(box, above, selection):
     assert "apps/wiki/app.db" not in names(box.path(above))
 
 
+@pytest.mark.parametrize("db", [DATA + "/*.db", DATA + "/app.db"], ids=["pattern", "file"])
+@pytest.mark.parametrize("why", ["a join", "port 0"])
+def test_a_member_without_data_there_is_not_taken_on_its_address(box, db, why):
+    own = address()
+    tool.run("start", box.path("home"), "--bind", own)
+    flags = ["--bind", own, "--join", address()] if why == "a join" else ["--bind", "127.0.0.1:0"]
+    run_without_guess = dust_run(box, "--db", db, *flags, *CREATE)
+    assert run_without_guess.end() != 0 and "has no data there" in "".join(run_without_guess.stderr)
+    assert "apps/wiki/app.db" not in names(box.path("home"))
+
+
+@pytest.mark.parametrize("has_bind", [False, True])
+def test_a_new_file_of_the_one_name_goes_to_the_member_that_exists(box, has_bind):
+    own = ["--bind", address()]
+    tool.run("start", box.path("app.db"), *own)
+    tool.run("run", "--db", "*/app.db", "--member", "app.db", *CREATE[:-2], "home/app.db", CREATE[-1], cwd=box.dir)
+    run(box, "--db", "*/app.db", *own * has_bind)
+    assert DATA + "/app.db" in names(box.path("app.db"))
+
+
+def test_the_advised_pattern_keeps_its_directories(box):
+    assert "'./storage/*.db'" in run(box, "--db", "*/storage/*.db", "--bind", address(), "--lock", "app", code=2)
+
+
 def test_a_directory_member_has_to_be_named_once(box):
     flags = ["--data", DATA, "--no-restart", "--bind", address()]
     tool.run("start", box.path("home"), *flags[-2:])

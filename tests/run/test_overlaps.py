@@ -58,3 +58,17 @@ def test_an_archiver_stops_when_its_target_gets_replicated(box):
     wait_until("it archives", lambda: os.path.exists(box.path("volume/app/old")))
     start(box, "--data", "volume/app")
     assert "--files-exclude" in said(archiver, "cannot archive")
+
+
+def test_an_archive_inside_may_not_hide_the_applications_files(box):
+    os.makedirs(box.path("data/uploads"))
+    open(box.path("data/uploads/picture.jpg"), "w").close()
+    refusal = tool.run("run", "--data", "data", "--bind", address(), "--archive", f"file://{box.dir}/data/uploads",
+                       "--", "true", cwd=box.dir, code=2)
+    assert "also has picture.jpg" in refusal
+
+
+def test_the_backup_of_a_file_does_not_go_among_the_files_that_it_takes_along(box):
+    start(box, "--db", "app.db", "--bind", address(), "--lock", "app", "--files", "volume/app")
+    assert "outside" in tool.run("backup", "volume/app/copy.db", "app.db", cwd=box.dir, code=1)
+    assert os.listdir(box.path("volume/app")) == []

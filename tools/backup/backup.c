@@ -371,8 +371,12 @@ static int back_up_beside_store(const struct request *r, const char *path, const
     int rv = open_current(r, path, &db), n = 0;
     bool is_listed = rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) == SQLITE_OK;
     bool is_alone = is_listed && n >= 2 && n <= BACKUP_POINT_MAX && has_store(cells, 2);
+    bool has_files = is_alone && access(row_at(cells, n)[PATH], W_OK) == 0;
+    struct err e;
 
-    if (is_alone && access(row_at(cells, n)[PATH], W_OK) == 0) {
+    if (has_files && overlap_check_backup(row_at(cells, 1)[PATH], dest, &e) != DUST_OK) {
+        rv = complain(EXIT_FAILED, "%s", e.text);
+    } else if (has_files) {
         rv = copy_with_files(r, cells, n, dest);
         if (rv == EXIT_OK) {
             rv = behind_log_warn(db, path);

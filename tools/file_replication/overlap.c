@@ -1,5 +1,6 @@
 #include "tools/file_replication/overlap.h"
 
+#include <dirent.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <string.h>
@@ -80,11 +81,41 @@ static bool resolve_archive(const char *url, char out[PATH_MAX])
     return url_local_path(url, path, sizeof path) && sync_resolve_path(path, out);
 }
 
+/* Finds an entry of the directory that no archive has (tools/archive/format/README.md). */
+static bool find_foreign_entry(const char *path, char name[NAME_MAX + 1])
+{
+    DIR *directory = opendir(path);
+    const struct dirent *entry;
+
+    name[0] = '\0';
+    while (directory != NULL && name[0] == '\0' && (entry = readdir(directory)) != NULL) {
+        const char *own = entry->d_name;
+        bool is_generation = own[strspn(own, "0123456789")] == '\0';
+
+        if (own[0] != '.' && !is_generation && strcmp(own, "clusters") != 0 && strcmp(own, "lost+found") != 0) {
+            snprintf(name, NAME_MAX + 1, "%s", own);
+        }
+    }
+    if (directory != NULL) {
+        closedir(directory);
+    }
+    return name[0] != '\0';
+}
+
 int overlap_check_own_archive(const struct sync_settings *settings, const char *url, struct err *e)
 {
-    char path[PATH_MAX];
+    char path[PATH_MAX], directory[PATH_MAX], name[NAME_MAX + 1];
 
-    return resolve_archive(url, path) ? check_copy(settings, "archive", path, true, e) : DUST_OK;
+    if (!resolve_archive(url, path)) {
+        return DUST_OK;
+    }
+    if (find_overlap(settings, path, directory) == OVERLAP_INSIDE && !is_excluded(settings, path) &&
+        find_foreign_entry(path, name)) {
+        return err_set(e, DUST_MISUSE,
+            "the archive %s also has %s, which would not be replicated. Give the archive a directory of its own", path,
+            name);
+    }
+    return check_copy(settings, "archive", path, true, e);
 }
 
 /* ---- the directories of another command ---- */

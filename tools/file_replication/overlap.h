@@ -3,10 +3,10 @@
  *                                 inside such a directory                         at or above one
  *   another such directory        refused                                         refused
  *   an archive                    refused, unless the replication leaves it out   refused
- *   the backup of a directory     likewise, and refused below a directory member  it exists, so the backup fails
+ *   a backup with the files       likewise, and refused below a directory member  it exists, so the backup fails
  *
  * An archive inside would be replicated and archived again without end. `dust run` leaves out its own archives, so one around the
- * directory would leave out every file. Other commands learn the directories from the member's start records.
+ * directory would leave out every file, and one inside must hold nothing else. Other commands learn the directories from the member's start records.
  *
  * Paths are compared with their symbolic links resolved. It changes nothing. One thread at a time. Results are dust's codes. */
 #ifndef DUST_TOOLS_FILE_REPLICATION_OVERLAP_H
@@ -23,7 +23,7 @@ int overlap_check_own_archive(const struct sync_settings *settings, const char *
 /* For any archive of the member with this first database. Without `counts_stopped`, only a `dust run` that is alive counts. */
 int overlap_check_archive(const char *first, const char *url, bool counts_stopped, struct err *e);
 
-/* For the new directory `given`, which is to hold a backup of that member. */
+/* For the new file or directory `given`, which is to hold a backup of that member. */
 int overlap_check_backup(const char *first, const char *given, struct err *e);
 
 /* Does that member replicate files in or around this resolved path, or has it before it was stopped? */

@@ -138,7 +138,7 @@ static int refuse_without_directory(const struct request *r, bool is_needed)
 {
     char line[PATH_SIZE];
 
-    patterns_begin_with(r->db, ".", line, sizeof line);
+    patterns_begin_with(r->db, NULL, line, sizeof line);
     if (is_needed) {
         return complain(EXIT_USAGE, NEEDS_DIRECTORY, line);
     }
@@ -158,6 +158,11 @@ static int choose_for_patterns(const struct launch_plan *plan, bool is_needed, c
     char root[PATH_SIZE];
     bool has_directory = patterns_own_root(plan->patterns, root);
     unsigned n_members = owning_member_of_patterns(root, &settings, out);
+    struct err e;
+
+    if (owning_member_check_claim(root, &settings, out, &e) != DUST_OK) {
+        return complain(EXIT_USAGE, "%s", e.text);
+    }
 
     /* Each such file is its own member, so one that exists must not get the others. */
     if (patterns_match_one_name_anywhere(plan->patterns) && !is_needed && !is_directory_member(out)) {

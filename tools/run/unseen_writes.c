@@ -54,6 +54,15 @@ static void report(struct unseen_writes *u, const char *path)
         path);
 }
 
+/* A static program has none of dust's libraries. */
+static void note_process(struct unseen_writes *u, pid_t pid)
+{
+    if (pid != u->last_process && pid != u->launcher && !u->has_static_process) {
+        u->has_static_process = process_lacks_library(pid, "/libdust");
+    }
+    u->last_process = pid;
+}
+
 /* SQLite's flags tell it from a program that copies or uploads a database. A process that has the extension may be
  * importing the file. */
 static bool examine_open_file(void *ctx, const char *link, const char *target)
@@ -61,6 +70,7 @@ static bool examine_open_file(void *ctx, const char *link, const char *target)
     struct unseen_writes *u = ctx;
     bool is_like_sqlites;
 
+    note_process(u, open_files_process(link));
     if (target[0] != '/' || !is_written_plain_database(u, target)) {
         return true;
     }
@@ -94,7 +104,15 @@ void unseen_writes_look(struct unseen_writes *u, pid_t launcher)
     if (began_ms < u->next_look_ms || !is_watching(u)) {
         return;
     }
+    u->launcher = launcher;
+    u->last_process = 0;
+    u->has_static_process = false;
     open_files_visit_tree(launcher, examine_open_file, u);
+
+    /* Such a process may close the file between two looks, each time. */
+    if (u->has_static_process && !u->is_found && u->plan->member != NULL) {
+        matches_visit_files(u->plan->patterns, REACH_PATTERNS, examine_match, u);
+    }
     u->next_look_ms = clock_ms() + (clock_ms() - began_ms) * PAUSE_FACTOR;
 }
 

@@ -3,11 +3,10 @@
  * libdust-run.so refuses such a write if it sees it (tools/preload/watch.h). It does not see Go and static programs. Their
  * writes cannot be refused, so `dust run` stops the program when it finds one, and fails.
  *
- * Invariant: what a process outside the program writes never stops the program.
- *
  * Failure cases
- *   - The commits before the next look have succeeded, and are only in the plain file. The next start imports it.
- *   - A process opens and closes the file between two looks: that is found only at the program's end, or by the doctor.
+ *   - The commits before the next look have succeeded, and are only in the plain file.
+ *   - A dynamically linked Go program opens and closes the file between two looks: that is found only at the program's end, or by the doctor.
+ *   - An outsider writes a plain file that matches, while a static process runs or before the program ends: dust cannot tell who did, and fails.
  *
  * Main thread only. */
 #ifndef DUST_TOOLS_RUN_UNSEEN_WRITES_H
@@ -22,6 +21,8 @@ struct unseen_writes {
     const struct launch_plan *plan;
     struct timespec started;
     uint64_t next_look_ms;
+    pid_t launcher, last_process; /* during a look */
+    bool has_static_process;
     bool is_found; /* the log has named the database */
 };
 

@@ -255,7 +255,9 @@ void patterns_begin_with(const char *list, const char *directory, char *out, siz
     for (cursor_init(&c, list, SEPARATORS); n < size && cursor_next(&c);) {
         const char *separator = n != 0 ? ":" : "";
 
-        if (c.pattern[0] == '*') {
+        if (c.pattern[0] == '*' && directory == NULL) {
+            n += (size_t)snprintf(out + n, size - n, "%s./%s", separator, c.pattern + (c.pattern[1] == '/' ? 2 : 0));
+        } else if (c.pattern[0] == '*') {
             n += (size_t)snprintf(out + n, size - n, "%s%s/%s", separator, directory, patterns_file_name(c.pattern));
         } else {
             n += (size_t)snprintf(out + n, size - n, "%s%s", separator, c.pattern);

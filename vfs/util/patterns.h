@@ -34,7 +34,8 @@ bool patterns_have_one_name(const char *list);
 /* Both together, as in a '*' before "/app.db". Each file that matches is then the one that is meant. */
 bool patterns_match_one_name_anywhere(const char *list);
 
-/* For advice: copies the list, with `directory` instead of the directories of each pattern that begins with '*'. */
+/* For advice: copies the list, with `directory` instead of the directories of each pattern that begins with '*'. With NULL,
+ * the current directory takes the place of that '*' alone. */
 void patterns_begin_with(const char *list, const char *directory, char *out, size_t size);
 
 /* Copies the list, and adds an absolute form of each relative pattern, so that it still matches after a change of the

@@ -277,7 +277,7 @@ static int give_real_name(const char *placeholder, const char *path, struct err 
 
     if (occupant == OCCUPANT_OTHER) {
         return err_set(e, DUST_REFUSED,
-            "%s was put there after its member had begun, so it is not the cluster's database. Remove it or move it "
+            "%s was put there after its member had begun, so it is not the cluster's database. Move it "
             "away. To begin with a prepared database, put that there before the first `dust run`, or use `dust "
             "restore`",
             path);

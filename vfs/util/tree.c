@@ -1,11 +1,14 @@
 #include "vfs/util/tree.h"
 
 #include <errno.h>
+#include <fcntl.h>
 #include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/stat.h>
 
+#include "vfs/util/array.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
 
 static int is_entry(const struct dirent *entry)
@@ -13,9 +16,58 @@ static int is_entry(const struct dirent *entry)
     return strcmp(entry->d_name, ".") != 0 && strcmp(entry->d_name, "..") != 0;
 }
 
-static int by_name(const struct dirent **a, const struct dirent **b)
+static int by_name(const void *a, const void *b)
 {
-    return strcmp((*a)->d_name, (*b)->d_name);
+    return strcmp((*(struct dirent *const *)a)->d_name, (*(struct dirent *const *)b)->d_name);
+}
+
+static bool add_entry(struct dirent ***entries, unsigned *n, unsigned *room, const struct dirent *entry)
+{
+    struct dirent *copy = ARRAY_MAKE_ROOM(*entries, *n, *room, 16) ? malloc(entry->d_reclen) : NULL;
+
+    if (copy != NULL) {
+        memcpy(copy, entry, entry->d_reclen);
+        (*entries)[(*n)++] = copy;
+    }
+    return copy != NULL;
+}
+
+/* Lists a directory in order, as scandir does. The C library's own open would pass for the program's under `dust run`, whose filter
+ * then hides the state directories. */
+static int list(const char *path, struct dirent ***entries)
+{
+    int fd = open(path, O_RDONLY | O_DIRECTORY | O_NONBLOCK | O_CLOEXEC), error = 0;
+    DIR *directory = fd >= 0 ? fdopendir(fd) : NULL;
+    unsigned n = 0, room = 0;
+
+    if (directory == NULL) {
+        error = errno;
+        fd_close(fd);
+    }
+    while (error == 0) {
+        const struct dirent *entry;
+
+        errno = 0;
+        entry = readdir(directory);
+        if (entry == NULL) {
+            error = errno;
+            break;
+        }
+        if (is_entry(entry) && !add_entry(entries, &n, &room, entry)) {
+            error = ENOMEM;
+        }
+    }
+    if (directory != NULL) {
+        closedir(directory);
+    }
+    while (error != 0 && n > 0) {
+        free((*entries)[--n]);
+    }
+    if (n > 1) {
+        qsort((void *)*entries, n, sizeof(struct dirent *), by_name);
+    }
+    errno = error;
+    return error == 0 ? (int)n : -1;
 }
 
 static enum tree_step visit_entry(const char *path, unsigned type, tree_visit_fn visit, void *ctx)
@@ -41,7 +93,7 @@ static bool walk(char path[PATH_MAX], unsigned depth, tree_visit_fn visit, void 
 {
     size_t len = strlen(path) - (path[strlen(path) - 1] == '/');
     struct dirent **entries = NULL;
-    int n = scandir(path, &entries, is_entry, by_name);
+    int n = list(path, &entries);
     bool is_stopped = n < 0 && errno != ENOENT && visit(ctx, path, TREE_UNREADABLE) == TREE_STOP;
 
     /* The loop goes on after a stop, to free the remaining entries. */
