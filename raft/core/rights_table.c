@@ -62,7 +62,8 @@ struct slot {
 struct rights_table {
     pthread_mutex_t files_lock;
     _Atomic bool is_active, has_news;
-    bool has_data; /* event loop thread only */
+    _Atomic bool has_replaced; /* a file's rights, since the last save */
+    bool has_data;             /* event loop thread only */
 
     pthread_mutex_t lock; /* for all below */
     struct slot *slots;   /* by ascending id */
@@ -351,6 +352,7 @@ static void follow(struct node *n, struct slot *slot, const struct database_file
         shared_rights_narrow(wanted, &open->rights);
         report_setting(n, slot, file->path, shared_rights_hash(wanted) == hash);
         local->replaced = before;
+        n->rights_table->has_replaced = n->rights_table->has_replaced || !local->is_new;
     }
     local->is_new = false;
     local->followed = slot->hash;
@@ -479,6 +481,11 @@ static uint8_t *encode_file(const struct node *n, size_t *len)
     return bytes;
 }
 
+bool rights_table_needs_save(const struct node *n)
+{
+    return n->rights_table->has_replaced;
+}
+
 void rights_table_save(struct node *n)
 {
     struct rights_table *t = n->rights_table;
@@ -487,6 +494,7 @@ void rights_table_save(struct node *n)
 
     pthread_mutex_lock(&t->lock);
     if (t->is_unsaved && t->is_active) {
+        t->has_replaced = false;
         bytes = encode_file(n, &len);
         t->is_unsaved = bytes == NULL;
     }

@@ -40,6 +40,9 @@ void rights_table_settle(struct node *n, const struct database_file *file);
 /* Would that do nothing? This may be asked of any file. */
 bool rights_table_is_settled(struct node *n, const struct database_file *file);
 
+/* Has the member changed the rights of a file that had some? Until that is saved, a restart would take it for the user's change. */
+bool rights_table_needs_save(const struct node *n);
+
 /* Writes the file `rights` if that is out of date. One thread at a time. */
 void rights_table_save(struct node *n);
 

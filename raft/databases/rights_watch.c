@@ -218,7 +218,7 @@ static void round_run(struct work *work)
             look_at(n, root, &w->listings[i]);
         }
     }
-    if (w->saves) {
+    if (w->saves || rights_table_needs_save(n)) {
         rights_table_save(n);
     }
 }
@@ -265,7 +265,7 @@ static void note_old_members(struct node *n)
     rights_table_set_old_members(n, ids, count);
 }
 
-/* Only the rounds that are due save the table, so that adding many databases does not write it for each. */
+/* As a rule, only the rounds that are due save the table, so that adding many databases does not write it for each. */
 static void begin_round(struct node *n)
 {
     struct rights_watch *w = n->rights_watch;

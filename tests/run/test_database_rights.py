@@ -51,7 +51,7 @@ class Member(Machine):
         def present():
             return {name: found for name in wanted for found in rights(self.folder, [name]).values()}
 
-        wait_until(f"{self.name} has the rights", lambda: present() == wanted, 60)
+        wait_until(f"{self.name} has {wanted}", lambda: present() == wanted, 60)
 
     def pass_on_all_changes(self, other):
         """A round looks at every file, so a change that comes later than theirs shows that they have been sent."""
