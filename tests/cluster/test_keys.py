@@ -189,6 +189,7 @@ def test_a_member_keeps_its_key(box):
     a.restart(open_=False)
     e = a.open_error(a.path)
     assert "key" in e.text and "line 1" in e.text, e
+    b.sql("PRAGMA dust_consistency = local")  # it has no majority
     b.sql("SELECT * FROM t")
 
 
@@ -215,7 +216,7 @@ def test_a_wrong_key_is_told_of_and_replaced(box):
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     said = with_a_wrong_key(box, c)
-    assert "no leader" in said and "keyfile=FILE" in said and "replaces the `key` file" in said, said
+    assert "no leader" in said and "keyfile=FILE" in said and "replaces the key" in said, said
     a.sql("INSERT INTO t VALUES (1)")
     c.restart(open_=False)
     c.open("file:%s?vfs=dust&keyfile=%s" % (c.path, key), uri=True)
@@ -232,7 +233,7 @@ def test_a_key_given_where_there_is_none_is_told_of(box):
     a.sql("CREATE TABLE t(x)")
     box.settle(a, b, c)
     said = with_a_wrong_key(box, c)
-    assert "no leader" in said and "replaces the `key` file" in said, said
+    assert "no leader" in said and "replaces the key" in said, said
     os.unlink(c.path + "-dust/key")
     c.restart()
     c.sql("INSERT INTO t VALUES (1)")

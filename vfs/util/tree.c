@@ -23,6 +23,7 @@ static int by_name(const void *a, const void *b)
 
 static bool add_entry(struct dirent ***entries, unsigned *n, unsigned *room, const struct dirent *entry)
 {
+    // NOLINTNEXTLINE(bugprone-sizeof-expression): the items are pointers
     struct dirent *copy = ARRAY_MAKE_ROOM(*entries, *n, *room, 16) ? malloc(entry->d_reclen) : NULL;
 
     if (copy != NULL) {
