@@ -27,7 +27,7 @@ STEP_DIRECTLY = """
     result = sys.step(stmt) & 0xff
     sys.api.sqlite3_finalize(stmt)
 """
-NOMEM, INTERRUPT, CONSTRAINT, DONE = 7, 9, 19, 101
+BUSY, NOMEM, INTERRUPT, CONSTRAINT, DONE = 5, 7, 9, 19, 101
 
 # Returns how the statement has ended, and how long after the interrupt.
 INTERRUPTED = """
@@ -94,8 +94,9 @@ def test_nor_does_it_with_a_static_sqlite(box, age):
                                   ("BEGIN", "IGNORE", no_success)]:
         with scene.uncommitted(EARLIER):
             scene.sql(begin)
-            assert scene.reader.py(STEP_DIRECTLY, DUPLICATE % conflict, conn="reader") == code
-        if begin:
+            found = scene.reader.py(STEP_DIRECTLY, DUPLICATE % conflict, conn="reader")
+            assert found in (code, BUSY)  # a leader that has stepped down already gives no write lock
+        if begin and found == code:
             assert_commit_fails(scene)
         roll_back(scene)
         scene.sql("BEGIN")
