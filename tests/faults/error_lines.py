@@ -38,6 +38,7 @@ CAUSES = [
     (r"event loop thread does not answer", SLOW_DISK, "freeze"),
     (r"this member was removed from its cluster|this member is offline and no longer takes part", "replace"),
     (r"the files that the program has written are not stored .* (taking too long|has stopped watching)", OUTAGE),
+    (r"cannot read: this program has lost its lock", OUTAGE),
     (r"the webhook .* cannot deliver .* 503", "receiver_down"),
     # After a takeover, `dust run` may host the member. It refuses a new database unless its machine runs the program.
     (r"can become a database only on the machine that runs the program", "takeover"),

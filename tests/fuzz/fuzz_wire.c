@@ -73,11 +73,12 @@ static void check_lease_messages(const struct note *note)
     struct leader_stored stored = leader_stored_decode(note);
     struct lease_state state = lease_state_decode(note), state_again;
     struct note again = leader_stored_encode(&stored);
+    uint64_t constant_flags = lease_state_encode(&(struct lease_state){.term = 0}).num[2];
 
     check(again.term == note->term && again.num[0] == note->num[0]);
     again = lease_state_encode(&state);
     state_again = lease_state_decode(&again);
-    check(again.req == note->req && (again.num[2] & ~note->num[2]) == 0);
+    check(again.req == note->req && (again.num[2] & ~(note->num[2] | constant_flags)) == 0);
     check(state_again.shared == state.shared && state_again.revoked == state.revoked);
 }
 

@@ -165,7 +165,7 @@ def test_data_arrives_while_another_file_is_there(box):
     wait_until("it has the data", lambda: tables(box) == ["t"])
     assert run.end() == 0
     run = waiting(box, "--lock", "app")
-    assert "Remove it" in open_as(box, "rw")
+    assert "Move it away" in open_as(box, "rw")
     assert Path(box.path("app.db")).read_bytes() == seed
     os.unlink(box.path("app.db"))
     wait_until("the file appears", lambda: os.path.exists(box.path("app.db")))
@@ -185,7 +185,7 @@ def test_a_strangers_file_in_a_sticky_directory_gets_nothing(box):
     begin(box)
     Path(box.path("app.db")).touch()
     shutil.chown(box.path("app.db"), "nobody")
-    assert "Remove it" in open_as(box, "rwc")
+    assert "Move it away" in open_as(box, "rwc")
     assert os.stat(box.path("app.db-dust")).st_uid == 0
 
 
@@ -310,7 +310,7 @@ def test_recover_and_leave(box):
     tool.run("recover", box.path("app.db"), box.path("new.db"))
     assert is_absent(box) and plain(box.path("new.db"), "SELECT count(*) FROM sqlite_schema")[0][0] == 0
     seed = make_seed(box, "app.db")
-    assert "Remove it" in tool.run("leave", box.path("app.db"), code=None)
+    assert "Move it away" in tool.run("leave", box.path("app.db"), code=None)
     assert Path(box.path("app.db")).read_bytes() == seed
     os.unlink(box.path("app.db"))
     tool.run("leave", box.path("app.db"))

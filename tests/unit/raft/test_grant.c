@@ -75,8 +75,11 @@ static int tear_down(void **state)
 
 static void receive(raft_id from, const struct lease_request *request)
 {
-    struct note note = lease_request_encode(request);
+    struct lease_request own = *request;
+    struct note note;
 
+    own.release = release_own(); /* a member that reports none is refused */
+    note = lease_request_encode(&own);
     lease_leader_received(r->node, &(struct wire_head){.from = from}, &note);
 }
 
