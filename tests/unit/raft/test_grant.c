@@ -50,6 +50,7 @@ static int set_up(void **state)
     n->raft.current_term = TERM;
     n->raft.election_timeout = 1000;
     n->raft.leader_state.progress = progress;
+    n->guard.r = &n->raft;
     n->running = n->proposer->ready = true;
     r->sequence->tail = first_id;
     n->ready_ms = node_now(n);
