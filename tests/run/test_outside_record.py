@@ -188,6 +188,33 @@ def test_a_single_member_goes_on_in_its_archive(box, way):
         assert archived_rows(box, m, "trial") == ["old", "second"]
 
 
+def test_the_archive_goes_on_after_a_restore_in_the_first_seconds(box):
+    with PauseSite(box, 1) as site:
+        archive_to(box, site[0])
+        m = site.form()
+        await_archive(m)
+        m.shell("dust backup data ../copy/; dust pause data")
+        m.stop()
+        m.shell("rm -rf data; cp -a ../copy data")
+        m.start()
+        assert site.next_start() == OLD
+        m.dust("exec", "--", "sqlite3", "data/app.db", "INSERT INTO t VALUES('later')")
+        await_archive(m)
+        m.stop()
+        assert archived_rows(box, m, "trial") == ["old", "later"]
+
+
+def test_a_pause_does_not_count_on_a_member_that_was_never_heard(box):
+    with PauseSite(box, 3) as site:
+        site.form()
+        for m in site:
+            m.kill()
+        for m in site[:2]:
+            m.start()
+        site.next_start()
+        assert "no majority without this one" in site.holder.shell("dust pause data 2>&1")
+
+
 @pytest.mark.parametrize("is_paused", [False, True], ids=["stopped", "paused"])
 def test_the_log_of_a_running_members_tar_counts(box, is_paused):
     with PauseSite(box, 1) as site:

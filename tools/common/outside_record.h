@@ -33,7 +33,7 @@ struct outside_record {
     uint64_t starts;         /* of that member */
     uint64_t serial;         /* see put_back.h */
     uint64_t identity;       /* of the state directory */
-    bool has_archive;        /* an archive has accepted this machine's data */
+    bool has_archive;        /* an archive has accepted this machine's data, or may at any moment */
     bool may_continue;       /* a new cluster here may go on in the archive: see record_keeper.h */
     bool is_final;           /* `dust run` has stopped in order */
     bool has_databases;      /* of the application */

@@ -7,8 +7,10 @@
 #define APPLICATIONS_DATABASES                                                                                         \
     "FROM temp.dust_databases WHERE id != 0 AND head IS NOT NULL AND name NOT GLOB '" FILE_STORE_PREFIX                \
     "*" FILE_STORE_SUFFIX "'"
+/* A new leader takes a member for up until it has been silent for a while, so only those count that have reported. */
 #define OTHERS_HAVE_MAJORITY                                                                                           \
-    "SELECT 2 * sum(id != dust_id() AND state = 'up') > count(*) FROM temp.dust_members WHERE role = 'voter'"
+    "SELECT 2 * sum(id != dust_id() AND state = 'up' AND id IN (SELECT id FROM temp.dust_health)) > count(*) "         \
+    "FROM temp.dust_members WHERE role = 'voter'"
 
 /* Asks the member for its addresses and those of the others. */
 void hand_out_note_peers(sqlite3 *member, const char *first, struct pause_peers *peers);

@@ -139,10 +139,10 @@ static void *keep(void *unused)
     return unused;
 }
 
-void left_databases_start(const char *first, const char *replicated)
+void left_databases_start(const char *first, const char *replicated, bool archives)
 {
     name_directory(&keeper.list, first);
-    record_keeper_start(keeper.list.first, replicated);
+    record_keeper_start(keeper.list.first, replicated, archives);
     keeper.is_on = true;
     if (thread_begin(&keeper.thread, keep, NULL) != 0) {
         keeper.is_on = false;

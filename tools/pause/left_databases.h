@@ -27,7 +27,7 @@ int left_databases_check_log(const char *first, struct err *e);
 int left_databases_keep_log(const char *first, struct err *e);
 
 /* Keeps the list and the outside record (record_keeper.h) current, on a thread. */
-void left_databases_start(const char *first, const char *replicated);
+void left_databases_start(const char *first, const char *replicated, bool archives);
 void left_databases_stop(void);
 
 /* After the member has made its last checkpoints. */

@@ -90,7 +90,7 @@ static void take_record_over(const struct member *self)
     record->serial = put_back_serial(keeper.first);
 }
 
-void record_keeper_start(const char *first, const char *replicated)
+void record_keeper_start(const char *first, const char *replicated, bool archives)
 {
     char found_in[PATH_MAX];
     struct member self;
@@ -102,6 +102,11 @@ void record_keeper_start(const char *first, const char *replicated)
     }
     (void)outside_record_load(first, &keeper.record);
     take_record_over(&self);
+
+    /* The archive may accept this cluster before the next look, and a pause or a crash may prevent that look. */
+    if (archives && keeper.record.may_continue) {
+        keeper.record.has_archive = true;
+    }
     snprintf(found_in, sizeof found_in, "%s", keeper.record.folder);
     if (!outside_record_choose_folder(first, replicated, keeper.record.folder)) {
         keeper.record.folder[0] = '\0';

@@ -17,9 +17,11 @@
 #define DUST_TOOLS_PAUSE_RECORD_KEEPER_H
 
 #include <sqlite3.h>
+#include <stdbool.h>
 
-/* Once the member runs. `first` has to stay valid. `replicated` is as for outside_record_choose_folder. */
-void record_keeper_start(const char *first, const char *replicated);
+/* Once the member runs. `first` has to stay valid. `replicated` is as for outside_record_choose_folder. `archives`: this
+ * `dust run` has --archive. */
+void record_keeper_start(const char *first, const char *replicated, bool archives);
 
 /* Raises the serial if the log has grown or the record has changed. `member` is a connection for stale reads. */
 void record_keeper_look(sqlite3 *member);

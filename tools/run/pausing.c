@@ -249,7 +249,7 @@ int pausing_begin(struct pausing_settings settings)
     if (!pausing.is_possible) {
         return EXIT_OK;
     }
-    left_databases_start(p->first, settings.plan->files->paths);
+    left_databases_start(p->first, settings.plan->files->paths, settings.plan->host.request->n_urls != 0);
     sync_set_mode(SYNC_SUSPENDED);
     rv = pause_record_load(p->first, &p->record, &p->e);
     if (rv == DUST_OK) {
