@@ -99,7 +99,7 @@ class Server:
 
     def entrypoint(self):
         faulty_disk = self.member.environment()["LD_PRELOAD"].split(":")[-1]
-        return [] if self.run.has_older_flags else [*WITHOUT_FAULTY_DISK, faulty_disk]
+        return [*WITHOUT_FAULTY_DISK, faulty_disk]
 
     def start(self):
         m = self.member

@@ -15,6 +15,8 @@
 #ifndef DUST_TOOLS_PAUSE_LEFT_DATABASES_H
 #define DUST_TOOLS_PAUSE_LEFT_DATABASES_H
 
+#include <stdbool.h>
+
 #include "vfs/util/err.h"
 
 /* Before the member starts. `first` is its first database. `address` is where the others are to reach it, or NULL. */
