@@ -239,7 +239,10 @@ def test_a_lone_old_member_does_not_stop_a_recovered_directory(box):
 
 def test_standbys_take_no_read_lease(box):
     _, *standbys = running(box, 3, f"{WITH_FILES} --archive file://{box.path('archive')}", SEVERAL)
-    assert [tool.status(str(m.data))["read_lease"] for m in standbys] == ["idle", "idle"]
+
+    # The queries of `settle` take a lease, which each standby gives back unless it reads too.
+    wait_until("the standbys have no lease",
+               lambda: [tool.status(str(m.data))["read_lease"] for m in standbys] == ["idle", "idle"], 30, 0.2)
 
 
 def test_a_mistyped_lock_leaves_no_finding(box):
