@@ -249,6 +249,15 @@ def test_the_log_in_a_waiting_members_tar_counts_without_a_record(box, where):
         resume_on(site, m.start(), NEW)
 
 
+def test_the_doctor_knows_of_a_copy_whose_log_is_corrupt(box):
+    with PauseSite(box, 3) as site:
+        m = site.besides(site.form())[0]
+        m.stop()
+        forget_outside_records([m])
+        m.shell("cp -a data copy; rm -r data; mv copy data; rm data/.member-dust/raft/term")
+        resume_on(site, m.start(), OLD)
+
+
 def test_a_rename_needs_no_word_from_a_machine_that_has_stayed_down(box):
     with PauseSite(box, 3) as site:
         up = site.besides(site.besides(site.form())[0].kill())

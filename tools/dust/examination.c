@@ -8,6 +8,7 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "raft/identity/member.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
@@ -217,6 +218,15 @@ static void add_replaced(const char *first, struct findings *found)
             sqlite3_mprintf("dust resume %z", shell_word(dir))});
 }
 
+/* A copy whose log is corrupt shows only when it is started. Its `dust run` then waits, and answers at the member's address. */
+static bool is_waiting_at_address(const char *first)
+{
+    struct member self;
+
+    return put_back_has_copied_files(first) && member_load(DATA_DIR(first), &self, NULL) == DUST_OK &&
+           greeting_listener_at(self.address) == LISTENER_WAITING;
+}
+
 static bool has_lost_state(const char *first)
 {
     bool is_hidden = strcmp(patterns_file_name(first), DIRECTORY_MEMBER) == 0;
@@ -224,7 +234,10 @@ static bool has_lost_state(const char *first)
     if (ready_host_pid(first) != 0) {
         return false;
     }
-    return pause_state_is_suspect(first) || (is_hidden && (pause_state_is_refused(first) || put_back_is_found(first)));
+    if (pause_state_is_suspect(first)) {
+        return true;
+    }
+    return is_hidden && (pause_state_is_refused(first) || put_back_is_found(first) || is_waiting_at_address(first));
 }
 
 /* Adds a finding for a directory that waits for `dust resume`, outside a pause. Returns whether its member waits too. */
