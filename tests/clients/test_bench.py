@@ -178,7 +178,8 @@ def test_disk_space_counts_each_deleted_file_once(tmp_path):
 
 def test_uploads(tmp_path):
     result = measure(tmp_path, "uploads", "--megabytes", 1, "--databases", 20)
-    assert [len(table) for table in result["tables"]] == [4, 4] and "2 MiB is on all members" in result["text"]
+    assert [len(table) for table in result["tables"]] == [4, 4]
+    assert "A file of 2 MiB" in result["text"] and "is on all members" in result["text"]
 
 
 def test_all_fills_a_page_with_only_the_groups_that_it_shows(tmp_path):

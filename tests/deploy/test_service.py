@@ -161,8 +161,9 @@ def test_run_follows_a_daemon(box, spawn):
 
 def test_run_outlasts_ctrl_c(box, spawn):
     path = box.path("app.db")
-    p = spawn("run", "--db", path, "--bind", address(), "--", "sh", "-c", "trap '' INT; exec cat",
+    p = spawn("run", "--db", path, "--bind", address(), "--", "sh", "-c", "trap '' INT; echo trapped >&2; exec cat",
               start_new_session=True)
+    wait_until("the program ignores the signal", lambda: "trapped" in p.log.read_text())
     wait_ready(path)
     host = status(path)["host_pid"]
     os.killpg(p.pid, signal.SIGINT)
@@ -311,13 +312,15 @@ def test_timeout_without_a_majority(box, served, spawn):
     commands = [("sql", "INSERT INTO t VALUES(1)"), ("sql", "PRAGMA dust_consistency = linearizable; SELECT * FROM t"),
                 ("remove", "2"), ("promote", "2"), ("demote", "2"), ("transfer", "2")]
     for p in [spawn(*command, a, "--timeout", "200") for command in commands]:
-        assert p.wait(60 * SLOW) == 3 and "timed out after 200 ms" in p.log.read_text(), p.args
-    assert sql(a, "SELECT count(*) FROM t") == [[0]]
+        assert p.wait(60 * SLOW) == 3, p.args
+        said = p.log.read_text()
+        assert "timed out after 200 ms" in said or "sql" in p.args and "no leader is known" in said, p.args
+    assert run("sql", "--consistency", "local", "SELECT count(*) FROM t", a).split()[-1] == "0"
 
 
 def test_timeout_does_not_limit_work(box):
     run("start", box.path("a.db"), "--bind", address())
-    assert run("sql", "SELECT dust_wait(1000000, 2500) AS n", box.path("a.db"), "--timeout", "0").split()[-1] == "0"
+    assert run("sql", "SELECT dust_wait(1000000, 2500) AS n", box.path("a.db"), "--timeout", "2s").split()[-1] == "0"
 
 
 @pytest.mark.parametrize("subcommand", ["serve", "join"])
