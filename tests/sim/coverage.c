@@ -43,7 +43,6 @@ static const char *const names[COVERED_KINDS] = {
     [COVERED_NAME_REUSED] = "names that were used again",
     [COVERED_RENAME] = "renames of a database",
     [COVERED_DIRECTORY_RENAME] = "renames of a directory",
-    [COVERED_RENAME_TOO_EARLY] = "renames that an older member prevented",
     [COVERED_REPLACEMENT] = "replacements of a database's content",
     [COVERED_LEASED] = "default reads under a read lease",
     [COVERED_UNLEASED] = "default reads without one",

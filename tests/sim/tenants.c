@@ -294,7 +294,6 @@ static bool ask_rename(struct machine *m, const char *sql, unsigned from, unsign
     for (unsigned i = 0; i < n && (is_done || has_had_no_effect(text)); i++) {
         tenants_rename_ends(from + i, to + i, begun, is_done);
     }
-    cover(COVERED_RENAME_TOO_EARLY, strstr(text, "renaming a database needs") != NULL);
     say(1, "m%u: %s: %s", m->number, sql, text);
     sqlite3_close(db);
     return is_done;
