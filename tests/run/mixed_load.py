@@ -58,5 +58,6 @@ def work(path, mode, seed, steps):
 
 if __name__ == "__main__":
     with ThreadPoolExecutor(THREADS) as pool:
-        print(sum(pool.map(lambda i: work(*sys.argv[1:3], "%s-%d" % (sys.argv[3], i), int(sys.argv[4])),
-                           range(THREADS))))
+        commits = sum(pool.map(lambda i: work(*sys.argv[1:3], "%s-%d" % (sys.argv[3], i), int(sys.argv[4])),
+                               range(THREADS)))
+    sys.stdout.write(f"{commits}\n")  # in one write, because another process shares the pipe
