@@ -221,9 +221,13 @@ def test_known_after_all_have_restarted(box, starts):
     put_back(b, kept)
     for m in (a, b, c):
         m.restart(open_=False)
-    opens = [m.start("open", conn="main", path=m.path) for m in (a, b, c)]
-    for m, f in zip((a, b, c), opens):
-        m.get(f, 60)
+    opens = {m: m.start("open", conn="main", path=m.path) for m in (a, b, c)}
+    for m in (a, c):
+        m.get(opens[m], 60)
+    try:
+        b.get(opens[b], 60)
+    except SqlError as e:  # it was told before its open returned
+        assert e.name == "SQLITE_CANTOPEN" and "old backup" in e.text, e
     assert "old backup" in wait_until("it is told", lambda: failure(b), 30)
     still_well(box, a, c)
 
