@@ -155,6 +155,8 @@ dustraft_sources = files(
   'health/slow_disk.c',
   'health/slow_leader.c',
   'health/spares.c',
+  'health/surplus.c',
+  'health/departure.c',
   'health/start_table.c',
 
   'databases/file_copy.c',

@@ -59,7 +59,7 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
     if (rv == DUST_OK && !keyed && !a->is_name && !address_is_loopback(a)) { /* a name is judged when it resolves */
         return err_set(e, DUST_REFUSED,
             "%s is not a loopback address: without a cluster key, members can only use loopback addresses such as "
-            "127.0.0.1. Create a key with `dust key FILE` and pass it with keyfile=FILE (or --keyfile FILE)",
+            "127.0.0.1. Create a key with `dust key FILE` and pass it with keyfile=FILE (or --keyfile FILE), or put the key into DUST_KEY",
             text);
     }
     return rv;
@@ -69,7 +69,8 @@ int begin_own_address(const char *text, bool keyed, struct address *a, struct er
 static int own_addresses(
     const struct start_options *o, struct keys *keys, struct address *bind, struct address *advertise, struct err *e)
 {
-    int rv = o->keyfile != NULL ? keys_read(o->keyfile, keys, e) : DUST_OK;
+    const char *source = keys_source(o->keyfile);
+    int rv = source != NULL ? keys_read(source, keys, e) : DUST_OK;
 
     if (rv == DUST_OK) {
         rv = begin_own_address(o->bind, keys_allow_network(keys), bind, e);

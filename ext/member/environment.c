@@ -345,9 +345,33 @@ static bool continues_keys(const char *keyfile, const char *dir, struct err *why
     return false;
 }
 
+/* Takes the keys from DUST_KEY if the member has no other source, and they are its own or continue them. The variable
+ * needs no DUST_DB, so that it also serves a program that gives the addresses in its URI. */
+static void read_key_variable(struct sqlite_lib *lib, const char *path, struct start_options *o)
+{
+    static atomic_bool done;
+    OFF_STACK(char, dir, PATH_SIZE);
+    struct err why;
+
+    if (o->keyfile != NULL || keys_source(NULL) == NULL) {
+        return;
+    }
+    data_dir(dir, PATH_SIZE, path);
+
+    /* A program that only opens a member without a key file must not cut that off from the others on this machine. */
+    if (o->bind == NULL && keys_are_local(dir)) {
+        return;
+    }
+    if (continues_keys(KEYS_IN_VARIABLE, dir, &why)) {
+        o->keyfile = KEYS_IN_VARIABLE;
+    } else if (!atomic_exchange(&done, true)) {
+        sqlite_api_logf(lib, SQLITE_WARNING, "DUST_KEY has no effect on %s: %s", path, why.text);
+    }
+}
+
 /* Applies the DUST_ variables to an existing member, except where they are meant for another or would cut it off from
  * its cluster. */
-int environment_read_for_member(
+static int read_for_member(
     struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e)
 {
     static atomic_bool no_pattern, several;
@@ -382,6 +406,17 @@ int environment_read_for_member(
         sqlite_api_logf(lib, SQLITE_WARNING, "DUST_KEYFILE has no effect: %s", why.text);
         o->keyfile = NULL;
         o->source[option_named("keyfile") - option_table] = SOURCE_DEFAULT;
+    }
+    return rv;
+}
+
+int environment_read_for_member(
+    struct sqlite_lib *lib, const char *path, const char *asked, struct start_options *o, struct err *e)
+{
+    int rv = read_for_member(lib, path, asked, o, e);
+
+    if (rv == DUST_OK) {
+        read_key_variable(lib, path, o);
     }
     return rv;
 }

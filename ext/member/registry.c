@@ -275,6 +275,7 @@ __attribute__((destructor)) static void at_exit(void)
         if (node != NULL) {
             service_stop(h->service); /* those attached wait for the next host */
             h->service = NULL;
+            node_depart(node, &e);
             node_hand_over(node, HAND_OVER_MS);
             node_checkpoint(h->db, &e);
             if (root_is_fixed(h->db->path)) {

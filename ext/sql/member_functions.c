@@ -156,6 +156,14 @@ static int fn_transfer(struct hosted *h, const struct cell *args, struct rows *o
     return change(h, args, out, CHANGE_TRANSFER, e);
 }
 
+static int fn_stopping(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
+{
+    int rv = node_depart(h->node, e);
+
+    (void)args;
+    return rv == DUST_OK ? give_int(out, 1) : rv;
+}
+
 static int fn_checkpoint(struct hosted *h, const struct cell *args, struct rows *out, struct err *e)
 {
     int rv = node_checkpoint(h->db, e);
@@ -229,6 +237,7 @@ const struct callable member_functions[] = {
     {"dust_demote", 1, 1, fn_demote, true},
     {"dust_demote", 2, 1, fn_demote_to, true},
     {"dust_transfer", 1, 1, fn_transfer, true},
+    {"dust_stopping", 0, 1, fn_stopping, true},
     {"dust_checkpoint", 0, 1, fn_checkpoint, false},
     {"dust_outcome", 1, 1, fn_outcome, false},
     {"dust_outcome", 2, 1, fn_outcome_after, false},

@@ -165,6 +165,12 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
     if (v.has_replaced) {
         status_int(r, "replaced", 1);
     }
+    if (v.kept_voters != 0) {
+        status_int(r, "kept_voters", v.kept_voters);
+    }
+    if (v.away[0] != '\0') {
+        status_text(r, "away", v.away);
+    }
     status_int(r, "leader_id", v.leader_id);
     status_text(r, "leader", v.leader);
     if (lock_info_is_cut_off(h->db->store)) {

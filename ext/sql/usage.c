@@ -21,6 +21,7 @@ const struct usage usages[] = {
     {"dust_role", "", NULL},
     {"dust_start", "own_address [, keyfile]", "'127.0.0.1:4001'"},
     {"dust_status", "[name]", "'role'"},
+    {"dust_stopping", "", NULL},
     {"dust_transfer", "id", NULL},
     {"dust_version", "", NULL},
     {"dust_wait", "index, ms", NULL},

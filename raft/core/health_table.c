@@ -73,11 +73,11 @@ bool health_table_fresh(const struct node *n, raft_id id, struct health_line *ou
     return health_table_last(n, id, out) && out->age_ms <= HEALTH_FRESH_MS;
 }
 
-bool health_table_has(const struct node *n, raft_id id, enum health_flag flag)
+bool health_table_has(const struct node *n, raft_id id, uint32_t flags)
 {
     const struct health_row *row = find(n, id);
 
-    return row != NULL && (row->line.flags & flag) != 0;
+    return row != NULL && (row->line.flags & flags) != 0;
 }
 
 bool health_table_has_archived(const struct node *n, raft_id id, uint64_t within_ms)

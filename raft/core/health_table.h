@@ -20,8 +20,8 @@ bool health_table_last(const struct node *n, raft_id id, struct health_line *out
 /* The same, if that is recent. */
 bool health_table_fresh(const struct node *n, raft_id id, struct health_line *out);
 
-/* Did it last say so? A member whose disk is slow can be silent for seconds, so the age does not matter. */
-bool health_table_has(const struct node *n, raft_id id, enum health_flag flag);
+/* Did its last line have one of these flags (enum health_flag)? A member whose disk is slow can be silent for seconds, so the age does not matter. */
+bool health_table_has(const struct node *n, raft_id id, uint32_t flags);
 
 /* Has it had an archiver in this time? One that stops in order closes its archiver before its last line. */
 bool health_table_has_archived(const struct node *n, raft_id id, uint64_t within_ms);

@@ -88,8 +88,9 @@ enum node_change {
     CHANGE_PROMOTE,
     CHANGE_DEMOTE,
     CHANGE_TRANSFER,
-    CHANGE_CLOSE, /* a single-member cluster is leaving: accept no more joins. DUST_EXISTS if a member has joined */
-    CHANGE_SPARE, /* make it a spare */
+    CHANGE_CLOSE,  /* a single-member cluster is leaving: accept no more joins. DUST_EXISTS if a member has joined */
+    CHANGE_SPARE,  /* make it a spare */
+    CHANGE_DEPART, /* the member that asks is about to stop (health/departure.h) */
 };
 
 #endif

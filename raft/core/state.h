@@ -116,6 +116,7 @@ struct node {
     bool raft_open;             /* raft_init has succeeded; node.c */
     bool running;               /* raft_start has succeeded; node.c */
     bool stopping;              /* the instance is being closed: start nothing new */
+    bool departing;             /* its process is about to exit; departure.c */
     bool raft_closed;           /* libraft has finished closing; node.c */
     bool restarting;            /* while `stopping`: another instance follows */
     uint64_t program_commits;   /* on this member, without those to a store of files; submit.c */

@@ -23,7 +23,7 @@
 #define PERIOD_MS 1000U
 #define LOOK_TICKS 5U
 #define NOTABLE_US 8000U /* a flush time that has changed by less is no news; the lease acts on twice as much */
-#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS | HEALTH_LEAVING)
+#define ACTED_ON (HEALTH_SLOW | HEALTH_SPARE | HEALTH_TARGETS | HEALTH_LEAVING | HEALTH_STOPPING)
 
 struct reports {
     struct health_line own; /* as it was last sent */
@@ -68,7 +68,7 @@ static struct health_line begin_line(struct node *n)
 {
     struct health_line line = {.id = n->self.id,
         .flags = (slow_disk_is_slow(n) ? HEALTH_SLOW : 0) | (spares_claims_role(n) ? HEALTH_SPARE : 0) |
-                 archivers_target_flags(n),
+                 (n->departing ? HEALTH_STOPPING : 0) | archivers_target_flags(n),
         .flush_us = capped(slow_disk_flush_us(n)),
         .replace_after_ms = n->db->options.replace_after_ms};
 
@@ -194,6 +194,27 @@ void reports_going_offline(struct node *n, int code)
     }
 }
 
+static void publish(struct node *n, struct health_line line)
+{
+    struct reports *r = n->reports;
+
+    finish_line(n, &line);
+
+    /* Only the leader can work out a follower's clock offset, so the last one that it has sent is kept. */
+    line.clock_ms = node_is_leader(n) ? 0 : r->own.clock_ms;
+    if (line.starts_hash != r->own.starts_hash) {
+        send_starts(n, n->self.id, 0);
+    }
+    *r = (struct reports){.own = line, .due_ms = node_now(n) + PERIOD_MS, .audience = audience(n), .pings = r->pings};
+    health_table_put(n, &line);
+    send_lines(n);
+}
+
+void reports_send_now(struct node *n)
+{
+    publish(n, begin_line(n));
+}
+
 /* Builds this member's health line, and sends the lines once a second, or sooner if there is news or a new receiver. */
 void reports_tick(struct node *n)
 {
@@ -205,19 +226,9 @@ void reports_tick(struct node *n)
     }
     pings_send(n, &r->pings);
     line = begin_line(n);
-    if (node_now(n) < r->due_ms && !r->has_news && !is_news(&r->own, &line) && audience(n) == r->audience) {
-        return;
+    if (node_now(n) >= r->due_ms || r->has_news || is_news(&r->own, &line) || audience(n) != r->audience) {
+        publish(n, line);
     }
-    finish_line(n, &line);
-
-    /* Only the leader can work out a follower's clock offset, so the last one that it has sent is kept. */
-    line.clock_ms = node_is_leader(n) ? 0 : r->own.clock_ms;
-    if (line.starts_hash != r->own.starts_hash) {
-        send_starts(n, n->self.id, 0);
-    }
-    *r = (struct reports){.own = line, .due_ms = node_now(n) + PERIOD_MS, .audience = audience(n), .pings = r->pings};
-    health_table_put(n, &line);
-    send_lines(n);
 }
 
 /* ---- receiving ---- */

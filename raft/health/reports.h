@@ -25,6 +25,9 @@ struct reports *reports_new(void);
 
 void reports_tick(struct node *n);
 
+/* Sends the lines without waiting for a tick, so that they arrive before what is sent next. */
+void reports_send_now(struct node *n);
+
 /* Sends a last line, while the member still has its peers. `code` is what its writers get. */
 void reports_going_offline(struct node *n, int code);
 

@@ -5,10 +5,10 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/member_records.h"
-#include "raft/lease/cluster_status.h"
+#include "raft/health/surplus.h"
 #include "raft/membership/change.h"
 #include "raft/membership/roles.h"
-#include "raft/replication/proposer.h"
+#include "vfs/util/numbers.h"
 
 #define LOOK_TICKS 5U
 
@@ -52,18 +52,6 @@ static bool is_voter(const struct node *n, raft_id id)
 
 /* ---- on every member ---- */
 
-/* Returns for how long the leader has not heard from this server. -1: that is not known. */
-static int64_t silence_ms(const struct node *n, const struct raft_server *s)
-{
-    const struct roster *roster = cluster_status_roster(n);
-    const struct roster_line *line = roster_find(roster, s->id);
-
-    if (node_is_leader(n)) {
-        return s->id == n->self.id ? 0 : node_last_heard_ms(n, s);
-    }
-    return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
-}
-
 /* Adds up for how long each member has been down. Returns whether all voters are known to be up. A new leader that has
  * never heard a member counts from its election, which must not be taken for a sign of life. */
 static bool count_absences(struct node *n)
@@ -78,7 +66,7 @@ static bool count_absences(struct node *n)
     n->spares->voters = roles_shape(n)->voters;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
         struct absence *a = ADD_RECORD(n, n->spares->absences, s->id);
-        int64_t silence = silence_ms(n, s);
+        int64_t silence = roles_silence_ms(n, s);
 
         if (a != NULL && silence >= timeout) {
             /* An absence is noticed only after an election timeout of silence, so it begins with that time. */
@@ -124,6 +112,8 @@ static void note_own_role(struct node *n, bool are_all_up)
         self.role = MEMBER_VOTER;
     } else if (!is_voter(n, self.id) && change_was_demoted(n, self.id)) {
         self.role = MEMBER_STANDBY;
+    } else if (shape_mark_of(roles_shape(n), self.id) == SHAPE_AWAY) {
+        return; /* it is about to vote again */
     } else if (!is_voter(n, self.id) && (n->db->options.is_spare || roles_lists(n, self.id))) {
         self.role = MEMBER_SPARE;
     }
@@ -136,9 +126,11 @@ static void note_own_role(struct node *n, bool are_all_up)
 
 /* ---- on the leader ---- */
 
+/* A member that is stopping does not count. */
 static bool is_up(const struct node *n, const struct raft_server *s)
 {
-    return s != NULL && silence_ms(n, s) < (int64_t)n->raft.election_timeout;
+    return s != NULL && roles_silence_ms(n, s) < (int64_t)n->raft.election_timeout &&
+           !health_table_has(n, s->id, HEALTH_STOPPING);
 }
 
 /* Chooses the spare that has most of the log, among those that are up and whose disk is not slow. NULL: there is
@@ -190,7 +182,7 @@ static void promote(struct node *n, raft_id spare)
     struct requester nobody = {0};
 
     change_lead(n, &nobody, CHANGE_ENLIST, spare);
-    if (change_running(n, CHANGE_PROMOTE)) {
+    if (change_running(n, CHANGE_PROMOTE) && shape_mark_of(roles_shape(n), spare) != SHAPE_AWAY) {
         roles_mark(n, spare, SHAPE_STAND_IN);
     }
 }
@@ -221,8 +213,9 @@ static void begin_if_due(struct node *n)
         p->substitute = spare->id;
 
         /* A spare that votes already is one voter more than the cluster is meant to have. */
-        roles_set_retiring(
-            n, longest->id, spare->role == RAFT_VOTER ? change_count_voters(n) - 1 : roles_shape(n)->voters);
+        roles_set_retiring(n, longest->id,
+            spare->role == RAFT_VOTER ? least(change_count_voters(n) - 1, roles_shape(n)->voters)
+                                      : roles_shape(n)->voters);
         report_warning(&n->db->report,
             "member %llu has been down for %llu s, so the spare %llu takes its place as a voter",
             (unsigned long long)longest->id, (unsigned long long)(longest->ms / 1000), (unsigned long long)spare->id);
@@ -249,6 +242,32 @@ static void take_next_step(struct node *n)
     }
 }
 
+bool spares_continue(struct node *n)
+{
+    if (roles_shape(n)->retiring != 0) {
+        take_next_step(n);
+        return true;
+    }
+    return surplus_shed(n) || surplus_restore(n);
+}
+
+bool spares_relieve(struct node *n, raft_id voter)
+{
+    const struct raft_server *spare = best_spare(n);
+    raft_id id = spare != NULL ? spare->id : 0;
+
+    if (id == 0 || replace_after_ms(n, id) == 0) {
+        return false;
+    }
+    roles_count(n);
+    n->spares->substitute = id;
+    roles_set_retiring(n, voter, roles_shape(n)->voters);
+    report(&n->db->report, DUST_OK, "member %llu is stopping, so the spare %llu takes its place as a voter",
+        (unsigned long long)voter, (unsigned long long)id);
+    take_next_step(n);
+    return true;
+}
+
 /* Counts for how long each member has been down. On the leader, it then has a spare take the place of a removed or
  * overdue voter. */
 void spares_tick(struct node *n)
@@ -264,20 +283,22 @@ void spares_tick(struct node *n)
         return;
     }
 
-    /* Make one change at a time, and only after this leader has had time to hear from every member that is up. */
-    if (!proposer_ready(n) || change_busy(n) || n->raft.configuration_uncommitted_index != 0 || !roles_are_settled(n)) {
+    if (!change_may_begin(n)) {
+        return;
+    }
+
+    /* A spare stands in only after this leader has had time to hear from every member that is up. */
+    if (!roles_are_settled(n)) {
+        if (roles_shape(n)->retiring == 0) {
+            spares_continue(n);
+        }
         return;
     }
     roles_count(n);
     spare = roles_lack_voter(n) ? best_spare(n) : NULL;
     if (spare != NULL) {
         fill_vacancy(n, spare->id);
-        return;
-    }
-    if (roles_shape(n)->retiring == 0) {
+    } else if (!spares_continue(n)) {
         begin_if_due(n);
-    }
-    if (roles_shape(n)->retiring != 0) {
-        take_next_step(n);
     }
 }

@@ -33,6 +33,13 @@ struct spares *spares_new(void);
 
 void spares_tick(struct node *n);
 
+/* On the leader, while no change is running: takes the next step of a replacement, or of surplus.h. Returns false if there
+ * is none. */
+bool spares_continue(struct node *n);
+
+/* Likewise: begins to replace a voter that is stopping. Returns false if no spare can. */
+bool spares_relieve(struct node *n, raft_id voter);
+
 /* Is this member a spare, or one that has just been promoted? */
 bool spares_claims_role(const struct node *n);
 

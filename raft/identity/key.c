@@ -122,6 +122,30 @@ static int read_file(const char *path, struct keys *out, struct err *e)
     return rv == DUST_TOOBIG ? DUST_MISUSE : rv;
 }
 
+const char *keys_source(const char *keyfile)
+{
+    return keyfile == NULL && !typed_is_blank(getenv("DUST_KEY")) ? KEYS_IN_VARIABLE : keyfile;
+}
+
+static int read_variable(struct keys *out, struct err *e)
+{
+    OFF_STACK(char, text, FILE_MAX + 1);
+    const char *value = getenv("DUST_KEY");
+    size_t n = value != NULL ? strlen(value) : 0;
+    int rv;
+
+    if (n == 0 || n > FILE_MAX) {
+        return err_set(e, DUST_MISUSE, "DUST_KEY is %s: set it to what `dust key` prints", n == 0 ? "empty" : "too long");
+    }
+    memcpy(text, value, n + 1);
+    rv = keys_parse(text, key_text_clean(text, n), "DUST_KEY", out, e);
+    sodium_memzero(text, FILE_MAX + 1);
+    if (rv != DUST_OK) {
+        err_add(e, ". The variable takes the key itself, as `dust key` prints it. DUST_KEYFILE takes a path");
+    }
+    return rv;
+}
+
 /* Container runtimes mount a secret read-only, with mode 0644 or 0444. There the mount limits who sees the file, and
  * chmod is not possible. */
 static bool is_on_read_only_mount(const char *path)
@@ -140,6 +164,9 @@ int keys_read(const char *path, struct keys *out, struct err *e)
 
     if (*path == '\0') {
         return err_set(e, DUST_MISUSE, "keyfile: expected a file name");
+    }
+    if (strcmp(path, KEYS_IN_VARIABLE) == 0) {
+        return read_variable(out, e);
     }
     if (stat(path, &st) != 0 && typed_path(path, strlen(path), cleaned)) {
         path = cleaned;

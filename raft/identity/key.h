@@ -49,6 +49,12 @@ int key_make(char line[KEY_LINE_MAX], struct err *e);
  * DUST_OK; DUST_MISUSE: what is wrong with it, never what it says. Any thread. */
 int keys_parse(const char *text, size_t n, const char *name, struct keys *out, struct err *e);
 
+/* Stands for the variable DUST_KEY wherever the path of a key file can. */
+#define KEYS_IN_VARIABLE "$DUST_KEY"
+
+/* Returns `keyfile`, or if that is NULL and DUST_KEY is set, KEYS_IN_VARIABLE. */
+const char *keys_source(const char *keyfile);
+
 /* Read a file that a person names. As keys_parse; and DUST_NOTFOUND, DUST_IO; DUST_REFUSED: everybody on this host may read
  * it, or others may write it, unless it is on a read-only mount. The file may be in any form that key_text.h describes. */
 int keys_read(const char *path, struct keys *out, struct err *e);

@@ -16,7 +16,7 @@
 enum shape_mark shape_mark_of(const struct shape *s, uint64_t id)
 {
     for (unsigned i = 0; id != 0 && i < SHAPE_MEMBERS_MAX; i++) {
-        if (s->members[i].id == id && s->members[i].mark <= SHAPE_STAND_IN) {
+        if (s->members[i].id == id && s->members[i].mark <= SHAPE_AWAY) {
             return (enum shape_mark)s->members[i].mark;
         }
     }

@@ -18,11 +18,12 @@ enum shape_mark {
     SHAPE_UNLISTED,
     SHAPE_SPARE,    /* it is a spare, whatever it was started as */
     SHAPE_STAND_IN, /* the cluster, and no operator, has made it a voter. Until it votes, it is a spare */
+    SHAPE_AWAY,     /* a voter that is a spare until it returns (health/surplus.h). 0.8.0 takes it for unlisted */
 };
 
 struct shape {
     uint64_t term, edit; /* its version: the leader's term, and a counter. Term 0: there is no shape yet */
-    uint64_t voters;     /* 0: not known */
+    uint64_t voters;     /* that the cluster is meant to have; 0: not known */
     uint64_t spares;
     uint64_t retiring; /* the voter that a spare is replacing; 0: none */
     struct {

@@ -8,7 +8,9 @@
  * that it listens at that address, because the greeting that precedes its request was answered there.
  *
  * The new member inherits the role of the one that was removed for it, whatever it asks for. A standby that was never
- * demoted may be a join that was cut short, and leaves no role.
+ * demoted may be a join that was cut short, and leaves no role. Nor does a member that is away (health/surplus.h).
+ *
+ * In a full cluster, a member that does not vote and is down is removed for the new one.
  *
  * Invariants
  *   - An id is handed out only to the process that it was made for. A process with an empty disk never gets the id, and
@@ -44,6 +46,7 @@
 #include "vfs/util/text_match.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */
+#define GONE_TIMEOUTS 5    /* … and after which a standby or a spare is removed from a full cluster */
 #define HOPS_MAX 3         /* times that a request is passed on towards the leader */
 #define RESERVED_MS 10000U /* for which a spare leaves the place of a voter to its heir */
 
@@ -89,7 +92,7 @@ static const struct heir *find_heir(const struct admit *j, uint64_t boot)
 static bool role_to_inherit(const struct node *n, const struct raft_server *s, enum member_role *role)
 {
     *role = s->role == RAFT_VOTER ? MEMBER_VOTER : roles_is_spare(n, s) ? MEMBER_SPARE : MEMBER_STANDBY;
-    return *role != MEMBER_STANDBY || change_was_demoted(n, s->id);
+    return !roles_is_away(n, s) && (*role != MEMBER_STANDBY || change_was_demoted(n, s->id));
 }
 
 /* Gives the new member the role of the one that was removed for it. That is done before the process is told its id. */
@@ -289,6 +292,44 @@ static bool is_in_configuration(const struct node *n, const char *address)
     return false;
 }
 
+/* Is `a` less likely to come back than `b`? A standby or a spare was set up on purpose, and so goes after a member that
+ * is away. */
+static bool is_further_gone(const struct node *n, const struct raft_server *a, const struct raft_server *b)
+{
+    if (roles_is_away(n, a) != roles_is_away(n, b)) {
+        return roles_is_away(n, a);
+    }
+    return roles_silence_ms(n, a) > roles_silence_ms(n, b);
+}
+
+/* In a full cluster: begins to remove the member that has been gone longest, and answers the process. */
+static void make_room(struct node *n, struct requester *a)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    int64_t gone_ms = (int64_t)GONE_TIMEOUTS * n->raft.election_timeout;
+    const struct raft_server *chosen = NULL;
+    struct requester nobody = {0};
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        if (s->role != RAFT_VOTER && !change_answers_now(n, s) && (chosen == NULL || is_further_gone(n, s, chosen))) {
+            chosen = s;
+        }
+    }
+    if (chosen == NULL) {
+        requester_answer(n, a, RPC_JOIN_REPLY, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
+        return;
+    }
+    if (roles_are_settled(n) && (roles_is_away(n, chosen) || roles_silence_ms(n, chosen) >= gone_ms) &&
+        change_may_begin(n)) {
+        report(&n->db->report, DUST_OK,
+            "removing member %llu, which is down: the cluster is full, and %s wants to join",
+            (unsigned long long)chosen->id, a->address);
+        change_lead(n, &nobody, CHANGE_EVICT, chosen->id);
+    }
+    requester_answer(
+        n, a, RPC_JOIN_REPLY, DUST_AGAIN, "this cluster has 32 members, and is about to remove one that is down");
+}
+
 /* Adds the process as a new member, unless the cluster cannot take one now. */
 static void join_at_free_address(struct node *n, struct requester *a, const struct join_request *request)
 {
@@ -298,7 +339,7 @@ static void join_at_free_address(struct node *n, struct requester *a, const stru
         return;
     }
     if (n->raft.configuration.n >= MAX_MEMBERS) {
-        requester_answer(n, a, RPC_JOIN_REPLY, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
+        make_room(n, a);
         return;
     }
     if (root_awaits_restored(n->db->path)) { /* a program there would take a missing database for a new one */

@@ -201,7 +201,13 @@ bool change_answers_now(const struct node *n, const struct raft_server *s)
                                       node_last_heard_ms(n, s) < (int64_t)n->raft.election_timeout);
 }
 
-static raft_id next_up(const struct node *n, raft_id after, int role, bool is_slow, const char **address)
+bool change_is_nearly_current(const struct node *n, raft_index match)
+{
+    return match != 0 && match + NEARLY_ALL >= n->raft.commit_index;
+}
+
+/* `unwanted`: the health flags that rule a member out. */
+static raft_id next_up(const struct node *n, raft_id after, int role, uint32_t unwanted, const char **address)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
     const struct raft_server *best = NULL;
@@ -214,7 +220,7 @@ static raft_id next_up(const struct node *n, raft_id after, int role, bool is_sl
     for (unsigned k = 1; k <= conf->n; k++) {
         unsigned i = (first + k) % conf->n;
         const struct raft_server *s = &conf->servers[i];
-        bool fits = s->id != n->self.id && s->role == role && health_table_has(n, s->id, HEALTH_SLOW) == is_slow;
+        bool fits = s->id != n->self.id && s->role == role && !health_table_has(n, s->id, unwanted);
         raft_index match = fits && change_answers_now(n, s) ? inside_match(&n->raft, i) : 0;
         bool needs_snapshot = inside_term(&n->raft, match) == 0; /* AppendEntries needs the previous entry's term */
 
@@ -222,7 +228,7 @@ static raft_id next_up(const struct node *n, raft_id after, int role, bool is_sl
             best = s;
             best_match = match;
         }
-        if (best == s && match + NEARLY_ALL >= n->raft.commit_index) {
+        if (best == s && change_is_nearly_current(n, match)) {
             break;
         }
     }
@@ -232,9 +238,10 @@ static raft_id next_up(const struct node *n, raft_id after, int role, bool is_sl
 
 raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address)
 {
-    raft_id id = next_up(n, after, role, false, address);
+    raft_id id = next_up(n, after, role, HEALTH_SLOW | HEALTH_STOPPING, address);
 
-    return id != 0 ? id : next_up(n, after, role, true, address);
+    id = id != 0 ? id : next_up(n, after, role, HEALTH_STOPPING, address);
+    return id != 0 ? id : next_up(n, after, role, 0, address);
 }
 
 static bool may_answer_soon(const struct node *n, const struct raft_server *s)
@@ -259,11 +266,16 @@ static bool keeps_majority(
     return up > count / 2;
 }
 
+bool change_may_begin(const struct node *n)
+{
+    return !n->change->busy && n->raft.configuration_uncommitted_index == 0 && proposer_ready(n);
+}
+
 bool change_begin(struct node *n, struct requester *a, int what, raft_id subject, change_over_fn over)
 {
     struct change *c = n->change;
 
-    if (c->busy || n->raft.configuration_uncommitted_index != 0 || !proposer_ready(n)) {
+    if (!change_may_begin(n)) {
         requester_answer(n, a, what == CHANGE_JOIN ? RPC_JOIN_REPLY : RPC_CHANGE_REPLY, DUST_AGAIN,
             "another membership change is in progress");
         return false;
@@ -346,6 +358,7 @@ static int effect_of(int kind)
     switch (kind) {
     case CHANGE_SPARE:
     case CHANGE_RETIRE:
+    case CHANGE_SHED:
         return CHANGE_DEMOTE;
     case CHANGE_ENLIST:
         return CHANGE_PROMOTE;
@@ -361,6 +374,11 @@ static void note_intent(struct node *n, int kind, const struct raft_server *s)
 {
     if (kind == CHANGE_RETIRE) {
         roles_mark(n, s->id, SHAPE_SPARE);
+    } else if (kind == CHANGE_SHED) {
+        roles_count(n);
+        roles_mark(n, s->id, SHAPE_AWAY);
+    } else if (kind == CHANGE_ENLIST) {
+        roles_enlist(n, s);
     } else if (kind == CHANGE_EVICT) {
         roles_count(n);
     } else if (kind == CHANGE_REMOVE) {
@@ -493,6 +511,9 @@ static void promote_joiner(struct node *n, struct requester *a, const struct cha
     const struct raft_server *s = inside_server(&n->raft, id);
     bool is_open = s != NULL && s->role != RAFT_VOTER;
 
+    if (health_table_has(n, id, HEALTH_STOPPING)) {
+        return;
+    }
     if (is_open && request->may_be_spare && !change_was_demoted(n, id) && roles_lack_spare(n, id)) {
         if (!roles_are_settled(n) || change_busy(n)) {
             requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "the leader is still checking which members are up");
@@ -508,6 +529,7 @@ static void promote_joiner(struct node *n, struct requester *a, const struct cha
     change_lead(n, a, CHANGE_ENLIST, id);
     if (change_running(n, CHANGE_PROMOTE) && change_subject(n) == id) {
         roles_reserve_vote(n, 0);
+        roles_follow_joiner(n, id, !request->may_be_spare, request->expected);
     }
 }
 

@@ -14,7 +14,8 @@
 #define CHANGE_MOVE 101
 #define CHANGE_RETIRE 102 /* a demotion that nobody asked for, after which the member is a spare (health/spares.h) */
 #define CHANGE_ENLIST 103 /* a promotion that no operator asked for: of a spare, or of a member that joins */
-#define CHANGE_EVICT 104  /* the removal of a member whose place a process without data takes (admit.c) */
+#define CHANGE_EVICT 104  /* the removal of a member, to make room for a process that joins (admit.c) */
+#define CHANGE_SHED 105   /* a demotion that lasts until the member returns (health/surplus.h) */
 
 /* Allocate the state. NULL: out of memory. */
 struct change *change_new(void);
@@ -37,12 +38,18 @@ bool change_answers_now(const struct node *n, const struct raft_server *s);
 /* RPC_CHANGE has arrived. */
 void change_received(struct node *n, const struct wire_head *from, const struct note *note);
 
+/* Would change_begin succeed? */
+bool change_may_begin(const struct node *n);
+
+/* Does a member that has the log up to `match` lack so little that it could vote or lead at once? */
+bool change_is_nearly_current(const struct node *n, raft_index match);
+
 /* Is any change running? Is one of this kind? */
 bool change_busy(const struct node *n);
 bool change_running(const struct node *n, int what);
 
 /* The next member with this role after `after` (0: the first) that is up and has the log, or failing that the one that
- * has most of it. One with a slow disk comes last. It goes round the configuration, so repeated calls reach every candidate. 0: there is none. */
+ * has most of it. One that has a slow disk or is stopping comes last. It goes round the configuration, so repeated calls reach every candidate. 0: there is none. */
 raft_id change_next_up(const struct node *n, raft_id after, int role, const char **address);
 
 /* ---- for admit.c and move.c, which call libraft themselves ---- */

@@ -218,8 +218,10 @@ static void describe_wait(const struct node *n, struct err *why)
         bootstrap_describe(n, why->text, sizeof why->text);
     } else {
         err_set(why, DUST_NOLEADER,
-            "no member responded at the given addresses. Its file may not be open: a member runs only while a program "
-            "or `dust serve` has it open. Check the addresses%s%s",
+            "no member responded at the given addresses. The members answer by connecting to %.100s, so they have to "
+            "be able to reach that address: set `advertise` if it is wrong. A member runs only once a program or `dust "
+            "serve` has opened its file. Check the addresses%s%s",
+            n->address,
             n->opt.keys.is_local ? ". If the cluster has a key file, or another user or home, give a member's "
                                    "DB-dust/key or key-local with --keyfile FILE (or keyfile=FILE)"
                                  : ", and that all members have the same key (dust_status shows its fingerprint)",
@@ -286,6 +288,13 @@ static bool fail_if_leader_is_refused(struct node *n)
     return true;
 }
 
+/* A new voter is one too many if another is down. Until the leader has demoted that one, the loss of a further voter would
+ * stop the cluster, so a deploy must not go on yet. A leader of 0.8.0 demotes nobody. */
+static bool awaits_demotion(struct node *n)
+{
+    return !n->opt.standby && roles_have_idle_vote(n) && versions_member_has(n, node_leader(n, NULL), "0.9.0") && !stalled(n);
+}
+
 /* Ask the members we were told of; and once taken in, see whether we have arrived. */
 void join_tick(struct node *n)
 {
@@ -310,7 +319,8 @@ void join_tick(struct node *n)
     }
     self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (restart.c) */
     if (self != NULL && n->raft.last_applied >= j->join_index && n->db->page_size != 0 &&
-        (n->opt.standby || n->opt.vote_later || self->role == RAFT_VOTER) && n->leader_ready) {
+        (n->opt.standby || n->opt.vote_later || self->role == RAFT_VOTER) && n->leader_ready &&
+        !awaits_demotion(n)) {
         j->joining = false;
         node_set_up(n);
     } else if (stalled(n) && *n->opt.counted_on) {
@@ -369,8 +379,11 @@ static void promotion_over(struct node *n, enum member_role role)
 void join_promote_tick(struct node *n)
 {
     const struct raft_server *self = inside_server(&n->raft, n->self.id);
-    struct change_request request = {
-        .what = CHANGE_PROMOTE, .member_id = n->self.id, .by_join = true, .may_be_spare = !n->opt.must_vote};
+    struct change_request request = {.what = CHANGE_PROMOTE,
+        .member_id = n->self.id,
+        .by_join = true,
+        .may_be_spare = !n->opt.must_vote,
+        .expected = n->opt.bootstrap_expect};
     const char *address;
     raft_id leader;
 

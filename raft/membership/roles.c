@@ -5,11 +5,13 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/membership/change.h"
 #include "vfs/util/numbers.h"
 
 #define PERIOD_MS 1000U
 #define SETTLED_TIMEOUTS 2U /* election timeouts */
+#define DOWN_TIMEOUTS 2
 
 struct roles {
     struct shape shape;
@@ -42,6 +44,58 @@ bool roles_is_spare(const struct node *n, const struct raft_server *server)
 {
     return server->role == RAFT_STANDBY && !change_was_demoted(n, server->id) &&
            (roles_lists(n, server->id) || health_table_has(n, server->id, HEALTH_SPARE));
+}
+
+bool roles_is_away(const struct node *n, const struct raft_server *server)
+{
+    return server->role != RAFT_VOTER && shape_mark_of(roles_shape(n), server->id) == SHAPE_AWAY;
+}
+
+/* An even number of voters survives no more failures than one fewer. */
+static uint64_t odd_part(uint64_t voters)
+{
+    return voters % 2 == 0 && voters != 0 ? voters - 1 : voters;
+}
+
+unsigned roles_kept_voters(const struct node *n)
+{
+    uint64_t meant = roles_shape(n)->voters != 0 ? roles_shape(n)->voters : odd_part(change_count_voters(n));
+
+    return (unsigned)most(ROLES_LEAST_KEPT, least(meant, MAX_MEMBERS));
+}
+
+int64_t roles_silence_ms(const struct node *n, const struct raft_server *server)
+{
+    const struct roster *roster = cluster_status_roster(n);
+    const struct roster_line *line = roster_find(roster, server->id);
+
+    if (node_is_leader(n)) {
+        return server->id == n->self.id ? 0 : node_last_heard_ms(n, server);
+    }
+    return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
+}
+
+bool roles_is_leaving(const struct node *n, const struct raft_server *server)
+{
+    int64_t down_ms = (int64_t)DOWN_TIMEOUTS * n->raft.election_timeout;
+
+    if (health_table_has(n, server->id, HEALTH_STOPPING)) {
+        return true;
+    }
+
+    /* Followers hear little of each other, so what a new leader remembers says nothing. */
+    return roles_silence_ms(n, server) >= down_ms && (!node_is_leader(n) || roles_are_settled(n));
+}
+
+bool roles_have_idle_vote(const struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    bool has_leaving = false;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        has_leaving = has_leaving || (s->role == RAFT_VOTER && roles_is_leaving(n, s));
+    }
+    return has_leaving && change_count_voters(n) > roles_kept_voters(n);
 }
 
 bool roles_are_settled(const struct node *n)
@@ -132,7 +186,7 @@ void roles_tick(struct node *n)
 
 /* ---- on the leader ---- */
 
-/* Counts the voters and the spares, and those of them that are up, without the member `except`. */
+/* Counts the voters and the spares, and those of them that are up, without the member `except` and those that are away. */
 static struct census take_census(const struct node *n, raft_id except)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -142,7 +196,7 @@ static struct census take_census(const struct node *n, raft_id except)
         if (s->id != except && s->role == RAFT_VOTER) {
             c.voters++;
             c.voters_up += change_answers_now(n, s);
-        } else if (s->id != except && roles_is_spare(n, s)) {
+        } else if (s->id != except && roles_is_spare(n, s) && !roles_is_away(n, s)) {
             c.spares++;
             c.spares_up += change_answers_now(n, s);
         }
@@ -156,16 +210,23 @@ static void count_into(const struct node *n, struct shape *shape)
 {
     struct census c = take_census(n, 0);
     uint64_t up = c.voters_up + c.spares_up;
+    uint64_t voters;
 
-    if (shape->voters == 0 && c.spares == 0) {
+    if (shape->voters == 0 && c.spares == 0 && c.voters <= ROLES_LEAST_KEPT) {
         return;
+    }
+
+    /* Voters that are older than the shape are those of an upgraded cluster, which may rely on them. */
+    if (shape->voters == 0) {
+        shape->voters = odd_part(c.voters);
     }
 
     /* While a voter is being retired, its successor is one too many and must not count. */
     if (shape->retiring == 0) {
-        shape->voters = most(shape->voters, c.voters);
+        shape->voters = most(shape->voters, least(c.voters, ROLES_LEAST_KEPT));
     }
-    shape->spares = most(shape->spares, up > shape->voters ? up - shape->voters : c.spares != 0);
+    voters = shape->retiring == 0 ? most(shape->voters, c.voters) : shape->voters;
+    shape->spares = most(shape->spares, c.spares != 0 && up > voters ? up - voters : c.spares != 0);
 }
 
 void roles_count(struct node *n)
@@ -214,12 +275,49 @@ void roles_set_retiring(struct node *n, raft_id id, uint64_t voters)
     publish(n, &shape);
 }
 
+void roles_enlist(struct node *n, const struct raft_server *server)
+{
+    struct shape shape = *roles_shape(n);
+
+    /* The shape has to be there before a fourth voter is, or that voter would count as one from before an upgrade. */
+    if (shape.voters == 0 && take_census(n, server->id).voters == ROLES_LEAST_KEPT) {
+        shape.voters = ROLES_LEAST_KEPT;
+    }
+    count_into(n, &shape);
+    publish(n, &shape);
+
+    /* The new voter may be the leader in a moment. */
+    if (shape.term != 0) {
+        send_shape(n);
+    }
+}
+
+void roles_follow_joiner(struct node *n, raft_id id, bool must_vote, uint64_t expected)
+{
+    struct shape shape = *roles_shape(n);
+    struct census rest = take_census(n, id);
+    uint64_t meant = least(expected, rest.voters + 1);
+
+    /* Only running voters count, so that the predecessors of an instance with role=voter do not add up. */
+    if (must_vote) {
+        meant = most(meant, odd_part(rest.voters_up + 1));
+    }
+    if (meant > ROLES_LEAST_KEPT) {
+        shape.voters = most(shape.voters, meant);
+    }
+    publish(n, &shape);
+}
+
 /* Updates the number of voters for a removal. An odd number of voters is a smaller cluster. An even number lacks one,
  * as do two whose third was demoted first. */
 static void follow_removal(struct shape *shape, const struct raft_server *server, struct census rest)
 {
+    uint64_t odd = rest.voters | 1U;
+
     if (server->role == RAFT_VOTER || (rest.voters == 2 && rest.spares != 0)) {
-        shape->voters = shape->voters != 0 || rest.voters % 2 == 0 ? rest.voters | 1U : 0;
+        if (shape->voters != 0 || rest.voters % 2 == 0) {
+            shape->voters = least(odd, most(shape->voters | 1U, ROLES_LEAST_KEPT));
+        }
     }
     if (server->role == RAFT_VOTER && shape->retiring != 0 && shape->retiring != server->id) {
         shape->retiring = 0; /* the spare that was promoted for it stays, in the place of this one */
@@ -241,12 +339,16 @@ void roles_follow(struct node *n, int what, const struct raft_server *server)
     }
 
     /* A spare that is demoted, or promoted while no voter is missing, is not to be replaced. */
-    if (roles_is_spare(n, server) && shape.spares != 0 &&
+    if (roles_is_spare(n, server) && !roles_is_away(n, server) && shape.spares != 0 &&
         (what == CHANGE_DEMOTE || (what == CHANGE_PROMOTE && rest.voters_up >= shape.voters))) {
         shape.spares--;
     }
     if (what == CHANGE_PROMOTE && (!is_voter || shape.retiring == server->id)) {
         shape.retiring = 0;
+    }
+
+    if (what == CHANGE_PROMOTE && (shape.voters != 0 || rest.voters >= ROLES_LEAST_KEPT)) {
+        shape.voters = most(shape.voters, rest.voters + 1);
     }
 
     /* The operator has taken a vote away on purpose, so no spare is to fill that place. */

@@ -5,12 +5,14 @@
  * sends each edit to all before it changes the configuration, and again every second, when the others send it theirs.
  * Each member keeps the newest that it has seen, also on its disk.
  *
- *   no shape ──there is a spare, or a removal leaves an even number of voters──▶ known
+ *   no shape ──there is a spare or a fourth voter, or a removal leaves an even number of voters──▶ known
  *   known ──a release without this file leads──▶ empty, in a newer version ──as from no shape──▶ known
  *
  * Invariants
  *   - Safety depends on none of this. It only chooses among the ordinary changes of change.c.
- *   - No voter loses its vote for the sake of a number: only `retiring` does. Any other surplus becomes the new shape.
+ *   - No voter that is running loses its vote for the sake of a number: only `retiring` does.
+ *   - The shape has more than three voters only if somebody has asked for them, or if they were there before it was. A
+ *     joiner asks with role=voter or bootstrap_expect.
  *   - What an operator does with `promote` and `demote` becomes the new shape.
  *
  * Failure cases
@@ -28,6 +30,8 @@
 #include "raft/identity/shape.h"
 #include "raft/net/wire.h"
 
+#define ROLES_LEAST_KEPT 3U /* voters: the fewest that survive the loss of one */
+
 /* Allocates the state. NULL: out of memory. */
 struct roles *roles_new(void);
 
@@ -44,6 +48,21 @@ bool roles_lists(const struct node *n, raft_id id);
 /* Is this server, which is another member, a spare as far as this member knows? */
 bool roles_is_spare(const struct node *n, const struct raft_server *server);
 
+/* Is this server a spare only until it returns? */
+bool roles_is_away(const struct node *n, const struct raft_server *server);
+
+/* How many voters stay voters even if they are down? */
+unsigned roles_kept_voters(const struct node *n);
+
+/* Returns for how long the leader has not heard from this server. -1: that is not known. */
+int64_t roles_silence_ms(const struct node *n, const struct raft_server *server);
+
+/* Has this server said that it is stopping, or been silent for so long that it counts as down? */
+bool roles_is_leaving(const struct node *n, const struct raft_server *server);
+
+/* Are there more voters than are kept, and is one of them leaving? Then the leader is about to demote one. */
+bool roles_have_idle_vote(const struct node *n);
+
 /* Has the leader been the same for long enough to have heard from all that are up? */
 bool roles_are_settled(const struct node *n);
 
@@ -59,6 +78,12 @@ void roles_set_retiring(struct node *n, raft_id id, uint64_t voters);
 
 /* A change (enum node_change) that an operator has asked for is about to be made, or is in effect already. */
 void roles_follow(struct node *n, int what, const struct raft_server *server);
+
+/* The cluster is about to promote this server, which no operator has asked for. */
+void roles_enlist(struct node *n, const struct raft_server *server);
+
+/* A joiner is being promoted. `must_vote`: it has role=voter. `expected`: its bootstrap_expect. */
+void roles_follow_joiner(struct node *n, raft_id id, bool must_vote, uint64_t expected);
 
 /* Would a member that joins now be one voter too many, while the place of a spare is free? */
 bool roles_lack_spare(const struct node *n, raft_id joiner);

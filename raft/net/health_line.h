@@ -39,6 +39,7 @@ enum health_flag {
     HEALTH_ARCHIVES = 1 << 3,
     HEALTH_LEAVING = 1 << 5,       /* its programs have finished, and it may stop with them */
     HEALTH_NO_READ_LEASE = 1 << 6, /* it has readers, but is too slow or too far behind for a lease */
+    HEALTH_STOPPING = 1 << 7,      /* raft/health/departure.h */
 };
 
 /* The upper 24 flags are a Bloom filter of the targets that the member goes on archiving to. */

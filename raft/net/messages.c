@@ -254,6 +254,7 @@ struct note change_request_encode(const struct change_request *m)
         .num[1] = m->member_id,
         .num[2] = m->by_join,
         .num[3] = m->may_be_spare,
+        .num[4] = m->expected,
     };
 }
 
@@ -265,6 +266,7 @@ struct change_request change_request_decode(const struct note *note)
         .member_id = note->num[1],
         .by_join = note->num[2] != 0,
         .may_be_spare = note->num[3] != 0,
+        .expected = note->num[4],
     };
 }
 

@@ -248,6 +248,7 @@ struct change_request {
     uint64_t member_id;
     bool by_join;      /* a new member asks for its own promotion; no user asked for it */
     bool may_be_spare; /* with `by_join`: nobody has said that it must be a voter */
+    uint64_t expected; /* with `by_join`: its bootstrap_expect, or 0 */
 };
 struct note change_request_encode(const struct change_request *m);
 struct change_request change_request_decode(const struct note *note);

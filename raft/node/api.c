@@ -10,6 +10,7 @@
 
 #include "raft/core/forward.h"
 #include "raft/core/state.h"
+#include "raft/health/departure.h"
 #include "raft/health/slow_disk.h"
 #include "raft/health/spares.h"
 #include "raft/lease/lease_member.h"
@@ -17,6 +18,7 @@
 #include "raft/membership/committed.h"
 #include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
+#include "raft/membership/roles.h"
 #include "raft/membership/versions.h"
 #include "raft/node/node_impl.h"
 #include "raft/replication/catalog.h"
@@ -27,10 +29,12 @@
 #include "raft/storage/envelope.h"
 #include "vfs/format/entry.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/id_list.h"
 
 #define VIEW_TIMEOUT_MS 2000u
 #define COMMIT_WAIT_MS 400u /* a few heartbeats */
 #define CHECKPOINT_WAIT_MS 5000u
+#define DEPARTURE_MS 5000u /* an election and a few changes */
 #define COMMIT_POLL_NS 10000000
 #define CHECKPOINT_POLL_NS 2000000
 
@@ -82,6 +86,21 @@ static void key_fingerprints(const struct keys *keys, char *out, size_t size)
     }
 }
 
+static void describe_voters(const struct node *n, struct node_view *v)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    if (!n->running || n->stopping) {
+        return;
+    }
+    v->kept_voters = roles_kept_voters(n);
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        if (roles_is_away(n, s)) {
+            id_list_add(v->away, sizeof v->away, s->id);
+        }
+    }
+}
+
 /* Answers with a new `struct node_view` of the member's present state. */
 static void view_run(struct node *n, struct job *job)
 {
@@ -99,6 +118,7 @@ static void view_run(struct node *n, struct job *job)
     v->role = role_of(n);
     v->has_replaced = join_has_replaced(n);
     v->promotion_due = n->self.promotion != 0;
+    describe_voters(n, v);
     key_fingerprints(&n->opt.keys, v->key, sizeof v->key);
     v->failure = n->failure;
     FOR_EACH_REPLICA (r, n) {
@@ -482,6 +502,11 @@ static void hand_over_run(struct node *n, struct job *job)
     } else {
         call_answer(call, DUST_OK, NULL, 0, NULL);
     }
+}
+
+int node_depart(struct node *n, struct err *e)
+{
+    return forward_call(n, departure_run, 0, 0, NULL, DEPARTURE_MS, e);
 }
 
 void node_hand_over(struct node *n, uint32_t timeout_ms)

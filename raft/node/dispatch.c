@@ -15,6 +15,7 @@
 #include "raft/databases/member_wait.h"
 #include "raft/databases/requests.h"
 #include "raft/databases/rights_watch.h"
+#include "raft/health/departure.h"
 #include "raft/health/erasure.h"
 #include "raft/health/fast_election.h"
 #include "raft/health/reports.h"
@@ -88,7 +89,11 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         join_reply_received(n, note);
         break;
     case RPC_CHANGE:
-        change_received(n, h, note);
+        if (change_request_decode(note).what == CHANGE_DEPART) {
+            departure_received(n, h, note);
+        } else {
+            change_received(n, h, note);
+        }
         break;
     case RPC_CATALOG:
         requests_received(n, h, note);

@@ -12,8 +12,10 @@
 
 #include "raft/core/options.h"
 #include "raft/net/http_url.h"
+#include "raft/net/roster.h"
 #include "raft/replication/outcome.h"
 #include "vfs/db/database.h"
+#include "vfs/util/id_list.h"
 
 struct node;
 
@@ -37,6 +39,8 @@ struct node_view {
     bool ready;         /* a leader is known and takes transactions */
     bool has_replaced;  /* this process has joined in the place of a member that had its address */
     bool promotion_due; /* a standby as yet, that asks to be made the voter that it joined as */
+    unsigned kept_voters;
+    char away[ROSTER_MAX * ID_LIST_ITEM_MAX]; /* the ids of the voters that are spares until they return */
     uint64_t turn_holder;
     unsigned in_flight;
     uint64_t log_bytes, snapshot_index;
@@ -84,6 +88,10 @@ int node_change(struct node *n, enum node_change what, uint64_t id, uint32_t tim
 
 /* Has this member been told that it is none any more? Any thread. */
 bool node_was_removed(struct node *n);
+
+/* Say that this process is about to exit, and wait up to five seconds until the others can go on without this member
+ * (health/departure.h). It goes on working, but is not promoted any more. */
+int node_depart(struct node *n, struct err *e);
 
 /* If this member leads, let another one lead, so that the cluster need not wait for an election when this process ends.
  * Waits at most timeout_ms (or about an election timeout). */

@@ -23,7 +23,7 @@ static void try_decoding(const uint8_t *data, size_t size)
     check(again.term == shape.term && again.edit == shape.edit && again.voters == shape.voters &&
           again.spares == shape.spares && again.retiring == shape.retiring);
     for (unsigned i = 0; i < SHAPE_MEMBERS_MAX; i++) {
-        check(shape_mark_of(&shape, shape.members[i].id) <= SHAPE_STAND_IN);
+        check(shape_mark_of(&shape, shape.members[i].id) <= SHAPE_AWAY);
         check(shape_mark_of(&again, shape.members[i].id) == shape_mark_of(&shape, shape.members[i].id));
     }
     cluster.b[0] ^= 1;

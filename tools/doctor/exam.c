@@ -1,27 +1,7 @@
 #include "tools/doctor/exam.h"
 
 #include "tools/common/shell_word.h"
-
-void exam_init(struct exam *x, const struct facts *facts, struct findings *out)
-{
-    *x = (struct exam){.facts = facts, .out = out, .db = shell_word(facts->path)};
-    x->self = number(x, FACTS_STATUS, 0, "id");
-    out->is_incomplete |= x->db == NULL;
-    for (; text(x, FACTS_MEMBERS, x->n_members, "id") != NULL; x->n_members++) {
-        struct listed_member m = exam_member_at(x, x->n_members);
-
-        x->voters += m.is_voter;
-        x->voters_up += m.is_voter && !m.is_down;
-    }
-    while (text(x, FACTS_STARTS, x->n_starts, "kind") != NULL) {
-        x->n_starts++;
-    }
-}
-
-void exam_deinit(struct exam *x)
-{
-    sqlite3_free(x->db);
-}
+#include "vfs/util/id_list.h"
 
 size_t exam_find(const struct exam *x, enum fact_table table, const char *column, long long value)
 {
@@ -34,7 +14,7 @@ size_t exam_find(const struct exam *x, enum fact_table table, const char *column
 }
 
 /* Gathers what the checks need to know of the member in one row of dust_members. */
-struct listed_member exam_member_at(const struct exam *x, size_t row)
+static struct listed_member member_in_row(const struct exam *x, size_t row)
 {
     struct listed_member m = {.row = row,
         .id = number(x, FACTS_MEMBERS, row, "id"),
@@ -57,9 +37,52 @@ struct listed_member exam_member_at(const struct exam *x, size_t row)
     return m;
 }
 
+/* An instance that was a voter too many and has gone is no fault. A machine with a systemd unit is meant to run. */
+static bool is_gone_unmissed(const struct exam *x, const struct listed_member *m)
+{
+    if (m->is_self || !id_list_has(text(x, FACTS_STATUS, 0, "away"), (uint64_t)m->id)) {
+        return false;
+    }
+    for (size_t i = 0; i < x->n_starts; i++) {
+        if (number(x, FACTS_STARTS, i, "member") == m->id && started(x, i, START_UNIT)[0] != '\0') {
+            return false;
+        }
+    }
+    return true;
+}
+
+void exam_init(struct exam *x, const struct facts *facts, struct findings *out)
+{
+    *x = (struct exam){.facts = facts, .out = out, .db = shell_word(facts->path)};
+    x->self = number(x, FACTS_STATUS, 0, "id");
+    out->is_incomplete |= x->db == NULL;
+    while (text(x, FACTS_STARTS, x->n_starts, "kind") != NULL) {
+        x->n_starts++;
+    }
+    for (size_t row = 0; row < ROSTER_MAX && text(x, FACTS_MEMBERS, row, "id") != NULL; row++) {
+        struct listed_member m = member_in_row(x, row);
+
+        x->voters += m.is_voter;
+        x->voters_up += m.is_voter && !m.is_down;
+        if (!is_gone_unmissed(x, &m)) {
+            x->member_rows[x->n_members++] = row;
+        }
+    }
+}
+
+void exam_deinit(struct exam *x)
+{
+    sqlite3_free(x->db);
+}
+
+struct listed_member exam_member_at(const struct exam *x, size_t position)
+{
+    return member_in_row(x, position < x->n_members ? x->member_rows[position] : NO_ROW);
+}
+
 struct listed_member exam_member(const struct exam *x, long long id)
 {
-    return exam_member_at(x, exam_find(x, FACTS_MEMBERS, "id", id));
+    return member_in_row(x, exam_find(x, FACTS_MEMBERS, "id", id));
 }
 
 long long exam_sound_member(const struct exam *x, bool is_voter, long long except)

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "raft/identity/start_record.h"
+#include "raft/net/roster.h"
 #include "tools/doctor/facts.h"
 #include "tools/doctor/finding_list.h"
 
@@ -27,6 +28,7 @@ struct exam {
     char *db; /* the path, quoted for a shell */
     long long self;
     size_t n_members, n_starts;
+    size_t member_rows[ROSTER_MAX]; /* in FACTS_MEMBERS, without the members that are gone and not missed */
     unsigned voters, voters_up;
 };
 
@@ -36,7 +38,8 @@ void exam_deinit(struct exam *x);
 /* The first row that has this number in the column, or NO_ROW. */
 size_t exam_find(const struct exam *x, enum fact_table table, const char *column, long long value);
 
-struct listed_member exam_member_at(const struct exam *x, size_t row);
+/* `position` is less than n_members, or NO_ROW. */
+struct listed_member exam_member_at(const struct exam *x, size_t position);
 struct listed_member exam_member(const struct exam *x, long long id);
 
 /* Another member that is up and not slow, and votes or does not. 0: there is none. */

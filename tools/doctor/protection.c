@@ -19,6 +19,11 @@
 /* Takes the place of the table before that exists. */
 #define NO_MEMORY "protection(kind, expected, base, cluster) AS (SELECT 0, 0, 0, 0 WHERE 0), "
 
+/* The members, without those that are spares until they return. Their going counts like a removal. */
+#define MEMBERS \
+    "(SELECT * FROM temp.dust_members WHERE NOT instr(" \
+    "  ifnull((SELECT ',' || value || ',' FROM temp.dust_status WHERE name = 'away'), ''), ',' || id || ','))"
+
 /* What each member has. `founders` is its --bootstrap-expect, if --join names as many. `dust setup` gives that flag to a lone machine too. */
 #define MACHINES \
     "start AS (SELECT member, kind, boot, " \
@@ -29,7 +34,7 @@
     "  id IN (SELECT id FROM temp.dust_health WHERE archive_lag_ms NOTNULL) AS uploads, " \
     "  total(boot = 'enabled') > 0 AS boots, total(boot != '') > 0 AS has_unit, " \
     "  ifnull(max(founders * (founders <= addresses)), 0) AS founders " \
-    "  FROM temp.dust_members LEFT JOIN start ON member = id GROUP BY id), "
+    "  FROM " MEMBERS " LEFT JOIN start ON member = id GROUP BY id), "
 
 /* For each kind: how many the cluster has, how many of those are meant to last, how many it was first told to have, and the
  * number up to which nothing need be remembered. */
@@ -54,7 +59,7 @@
 /* A member that is down or has just started has a finding of its own, and what it runs is not known. */
 #define LACKS \
     "SELECT kind, have, expected FROM judged WHERE have < expected AND (kind = 'voters' OR NOT EXISTS(" \
-    "SELECT 1 FROM temp.dust_members WHERE state = 'down' OR id NOT IN (SELECT id FROM temp.dust_reports WHERE is_current)))"
+    "SELECT 1 FROM " MEMBERS " WHERE state = 'down' OR id NOT IN (SELECT id FROM temp.dust_reports WHERE is_current)))"
 // clang-format on
 
 /* Prepares the first statement of *sql with the cluster's id, and moves *sql past it. Returns NULL after a failure. */
@@ -128,7 +133,7 @@ void protection_remember(sqlite3 *store, unsigned *n_waits)
 bool protection_expect_archive(sqlite3 *store)
 {
     return (has_memory(store) && has_row(store, "SELECT 1 FROM protection WHERE kind = 'archives' AND expected > 0")) ||
-           change(store, "REPLACE INTO protection SELECT 'archives', 1, count(*), " CLUSTER " FROM temp.dust_members");
+           change(store, "REPLACE INTO protection SELECT 'archives', 1, count(*), " CLUSTER " FROM " MEMBERS);
 }
 
 bool protection_note_history(sqlite3 *store, const char *url, struct history_span span)

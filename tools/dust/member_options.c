@@ -6,6 +6,7 @@
 #include <unistd.h>
 
 #include "ext/member/misspelled.h"
+#include "raft/identity/key.h"
 #include "raft/util/address_input.h"
 #include "tools/common/complain.h"
 #include "tools/dust/flag_table.h"
@@ -143,7 +144,7 @@ static void copy_fields(struct request *r)
 
     r->bind = value_of(r, "bind");
     r->join = value_of(r, "join");
-    r->keyfile = value_of(r, "keyfile");
+    r->keyfile = keys_source(value_of(r, "keyfile"));
     r->named_member = value_of(r, "member");
     r->may_bootstrap = value_of(r, "bootstrap_expect") != NULL;
     r->role = NULL;

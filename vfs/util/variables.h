@@ -3,13 +3,13 @@
 #define DUST_VFS_UTIL_VARIABLES_H
 
 /* DUST_DB, the member's options, and what else the library reads. The children of a program under `dust run` keep them.
- * DUST_KEYFILE is only a path. A child needs it if its open is what creates the member. */
+ * A child needs DUST_KEYFILE or DUST_KEY if its open is what creates the member. */
 #define LIBRARY_VARIABLES                                                                                              \
     "DUST_DB", "DUST_BIND", "DUST_ADVERTISE", "DUST_JOIN", "DUST_BOOTSTRAP_EXPECT", "DUST_ROLE", "DUST_KEYFILE",       \
         "DUST_MEMBER", "DUST_REFETCH", "DUST_CONSISTENCY", "DUST_STATEMENTS", "DUST_TRANSACTIONS",                     \
         "DUST_SPECULATIVE_READS", "DUST_SPLIT_COMMITS", "DUST_TIMEOUT", "DUST_JOIN_TIMEOUT", "DUST_ELECTION",          \
         "DUST_REPLACE_AFTER", "DUST_IDLE_TIMEOUT", "DUST_LOCK_TIMEOUT", "DUST_CHECKPOINT_AGE", "DUST_SCRUB_RATE",      \
-        "DUST_SCRUB_INTERVAL", "DUST_LOCK_TOKEN", "DUST_LOG_FORMAT", "DUST_CONFIG_DIR"
+        "DUST_SCRUB_INTERVAL", "DUST_LOCK_TOKEN", "DUST_LOG_FORMAT", "DUST_CONFIG_DIR", "DUST_KEY"
 
 /* Those of the archiver and the HTTP server that have the path of a file with a secret, and not the secret itself. */
 #define SECRET_FILE_VARIABLES "DUST_ARCHIVE_KEY", "DUST_AUTH", "DUST_HTTP_KEY"

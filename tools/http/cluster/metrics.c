@@ -11,6 +11,7 @@
 #include "tools/http/cluster/view_findings.h"
 #include "tools/http/core/reply.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/id_list.h"
 
 #define TYPE_METRICS "text/plain; version=0.0.4; charset=utf-8"
 #define COUNT(array) (sizeof(array) / sizeof((array)[0]))
@@ -242,16 +243,23 @@ static void member_sample(FILE *f, const char *name, const json_object *member, 
     value(f, amount, unit);
 }
 
-/* Writes the gauges that have a sample for each member. What is not known of a member has no sample. */
-static void write_members(FILE *f, const json_object *members)
+/* An instance that has gone is to raise no alert. */
+static bool is_away(const struct view *v, const json_object *member)
 {
+    return id_list_has(field_text(v->status, "away"), (uint64_t)field_int(member, "id"));
+}
+
+/* Writes the gauges that have a sample for each member. What is not known of a member has no sample. */
+static void write_members(FILE *f, const struct view *v)
+{
+    const json_object *members = v->members;
     size_t n = json_object_array_length(members);
 
     family(f, "dust_member_up", "gauge", "1 if a member is up, and 0 if it has been silent for two election timeouts.");
     for (size_t i = 0; i < n; i++) {
         const json_object *member = json_object_array_get_idx(members, i);
 
-        if (!field_is(member, "state", "unknown")) {
+        if (!field_is(member, "state", "unknown") && !is_away(v, member)) {
             member_sample(f, "dust_member_up", member, field_is(member, "state", "up"), UNIT_BASE);
         }
     }
@@ -266,7 +274,7 @@ static void write_members(FILE *f, const json_object *members)
         for (size_t i = 0; i < n; i++) {
             const json_object *member = json_object_array_get_idx(members, i);
 
-            if (json_object_object_get(member, m->source) != NULL) {
+            if (json_object_object_get(member, m->source) != NULL && !is_away(v, member)) {
                 member_sample(f, m->name, member, field_int(member, m->source), m->unit);
             }
         }
@@ -558,7 +566,7 @@ static void write_page(FILE *f, const struct server *server, struct view *v)
             f, json_object_array_get_idx(v->database_sums, 0), "gauge", database_gauges, COUNT(database_gauges));
     }
     write_disk(f, server->path);
-    write_members(f, v->members);
+    write_members(f, v);
     write_pairs(f, v->metrics, "counter", counters, COUNT(counters));
     for (size_t i = 0; i < COUNT(timings) && json_object_array_length(v->histograms) != 0; i++) {
         write_timing(f, v, &timings[i]);
