@@ -57,6 +57,15 @@ void health_table_put(struct node *n, const struct health_line *line)
     row->put_ms = node_now(n);
 }
 
+void health_table_restarted(struct node *n, raft_id id)
+{
+    struct health_row *row = find(n, id);
+
+    if (row != NULL) {
+        row->line.flags &= ~(uint32_t)HEALTH_STOPPING;
+    }
+}
+
 bool health_table_last(const struct node *n, raft_id id, struct health_line *out)
 {
     const struct health_row *row = find(n, id);

@@ -14,6 +14,9 @@ struct health_table *health_table_new(void);
 /* Takes over the line, unless it is of no member, or a newer one is known. */
 void health_table_put(struct node *n, const struct health_line *line);
 
+/* The member runs again, so it is no longer stopping, even if its first line has not arrived yet. */
+void health_table_restarted(struct node *n, raft_id id);
+
 /* The member's last line, with its age now. False: there is none. */
 bool health_table_last(const struct node *n, raft_id id, struct health_line *out);
 

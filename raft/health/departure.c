@@ -29,8 +29,9 @@ static bool prepare(struct node *n, raft_id id)
 {
     const struct raft_server *s = inside_server(&n->raft, id);
     unsigned staying = count_staying(n, true);
+    unsigned spares = count_staying(n, false);
 
-    if (s == NULL || staying + count_staying(n, false) == 0) {
+    if (s == NULL || staying + spares == 0) {
         return true;
     }
     if (!change_may_begin(n) || !health_table_has(n, id, HEALTH_STOPPING)) {
@@ -42,7 +43,7 @@ static bool prepare(struct node *n, raft_id id)
     if (spares_continue(n)) {
         return false;
     }
-    return staying > change_count_voters(n) / 2 || !spares_relieve(n, id);
+    return staying > change_count_voters(n) / 2 || spares == 0 || !spares_relieve(n, id);
 }
 
 static void lead(struct node *n, struct requester *who, raft_id id)

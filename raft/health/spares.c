@@ -256,7 +256,15 @@ bool spares_relieve(struct node *n, raft_id voter)
     const struct raft_server *spare = best_spare(n);
     raft_id id = spare != NULL ? spare->id : 0;
 
-    if (id == 0 || replace_after_ms(n, id) == 0) {
+    /* One that is up and has not reported yet will do so in a moment. */
+    if (spare == NULL) {
+        return true;
+    }
+    if (roles_is_away(n, spare)) {
+        promote(n, id);
+        return true;
+    }
+    if (replace_after_ms(n, id) == 0) {
         return false;
     }
     roles_count(n);

@@ -37,7 +37,7 @@ void spares_tick(struct node *n);
  * is none. */
 bool spares_continue(struct node *n);
 
-/* Likewise: begins to replace a voter that is stopping. Returns false if no spare can. */
+/* Likewise, if a spare is up: has it replace a voter that is stopping. Returns false if its option forbids that. */
 bool spares_relieve(struct node *n, raft_id voter);
 
 /* Is this member a spare, or one that has just been promoted? */

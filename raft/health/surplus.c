@@ -25,20 +25,19 @@ bool surplus_shed(struct node *n)
     const struct raft_configuration *conf = &n->raft.configuration;
     const struct raft_server *chosen = NULL;
     struct requester nobody = {0};
+    bool has_leaving = false;
+    raft_id id;
 
-    if (!roles_have_idle_vote(n)) {
-        return false;
-    }
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        has_leaving = has_leaving || (s->role == RAFT_VOTER && roles_is_leaving(n, s));
         if (s->role == RAFT_VOTER && goes_before(n, s, chosen)) {
             chosen = s;
         }
     }
-    if (chosen == NULL) {
+    if (chosen == NULL || !has_leaving || change_count_voters(n) <= roles_kept_voters(n)) {
         return false;
     }
-    raft_id id = chosen->id;
-
+    id = chosen->id;
     change_lead(n, &nobody, CHANGE_SHED, id);
     if (change_running(n, CHANGE_DEMOTE)) {
         report(&n->db->report, DUST_OK,

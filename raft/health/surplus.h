@@ -16,7 +16,8 @@
  * Failure cases
  *   - The leader changes between the mark and the demotion: the next one judges anew, and clears the mark of a voter.
  *   - A member was only slow or cut off: it is promoted as soon as it has caught up.
- *   - Half of the voters fail within two election timeouts: no majority is left to demote them, as in any Raft cluster.
+ *   - Half of the voters fail before one is demoted: no majority is left to demote them, as in any Raft cluster. A killed
+ *     process is demoted after half an election timeout, and a silent machine after two.
  *   - A member of 0.8.0 leads: it takes a member that is away for a spare.
  *
  * Event loop only. */

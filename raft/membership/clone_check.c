@@ -1,5 +1,6 @@
 #include "raft/membership/clone_check.h"
 
+#include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/net/messages.h"
@@ -57,6 +58,7 @@ bool clone_check_sender(struct node *n, const struct wire_head *h)
         return true;
     case STARTS_NEW:
         save_incarnations(n);
+        health_table_restarted(n, h->from);
 
         /* The heartbeat's roster tells the other members of the new incarnation. */
         node_request_heartbeat(n);

@@ -22,7 +22,9 @@
 #include "raft/core/rights_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/membership/bootstrap.h"
+#include "raft/membership/change.h"
 #include "raft/membership/contacts.h"
 #include "raft/membership/roles.h"
 #include "raft/membership/versions.h"
@@ -218,9 +220,8 @@ static void describe_wait(const struct node *n, struct err *why)
         bootstrap_describe(n, why->text, sizeof why->text);
     } else {
         err_set(why, DUST_NOLEADER,
-            "no member responded at the given addresses. The members answer by connecting to %.100s, so they have to "
-            "be able to reach that address: set `advertise` if it is wrong. A member runs only once a program or `dust "
-            "serve` has opened its file. Check the addresses%s%s",
+            "no member responded at the given addresses. The members must also be able to reach this one at %.100s. A "
+            "member's file may not be open in any program or `dust serve`. Check the addresses%s%s",
             n->address,
             n->opt.keys.is_local ? ". If the cluster has a key file, or another user or home, give a member's "
                                    "DB-dust/key or key-local with --keyfile FILE (or keyfile=FILE)"
@@ -288,11 +289,30 @@ static bool fail_if_leader_is_refused(struct node *n)
     return true;
 }
 
+/* Has the leader heard this voter since it added the joiner? */
+static bool is_known_to_run(const struct node *n, const struct raft_server *voter)
+{
+    int64_t silence_ms = roles_silence_ms(n, voter);
+    uint64_t told_ms = node_is_leader(n) ? node_now(n) : cluster_status_roster(n)->at_ms;
+
+    return silence_ms >= 0 && n->join->joined_ms + (uint64_t)silence_ms <= told_ms && !roles_is_leaving(n, voter);
+}
+
 /* A new voter is one too many if another is down. Until the leader has demoted that one, the loss of a further voter would
  * stop the cluster, so a deploy must not go on yet. A leader of 0.8.0 demotes nobody. */
 static bool awaits_demotion(struct node *n)
 {
-    return !n->opt.standby && roles_have_idle_vote(n) && versions_member_has(n, node_leader(n, NULL), "0.9.0") && !stalled(n);
+    const struct raft_configuration *conf = &n->raft.configuration;
+    bool is_in_doubt = false;
+
+    if (n->opt.standby || change_count_voters(n) <= roles_kept_voters(n) ||
+        !versions_member_has(n, node_leader(n, NULL), "0.9.0")) {
+        return false;
+    }
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        is_in_doubt = is_in_doubt || (s->role == RAFT_VOTER && s->id != n->self.id && !is_known_to_run(n, s));
+    }
+    return is_in_doubt && !stalled(n);
 }
 
 /* Ask the members we were told of; and once taken in, see whether we have arrived. */

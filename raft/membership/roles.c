@@ -83,19 +83,14 @@ bool roles_is_leaving(const struct node *n, const struct raft_server *server)
         return true;
     }
 
+    /* The connection of a process that was killed closes at once. The wait is for one that is only being renewed. */
+    if (node_is_leader(n) && server->id != n->self.id && !peers_connected(n->peers, node_address(n, server)) &&
+        roles_silence_ms(n, server) >= n->raft.election_timeout / 2) {
+        return true;
+    }
+
     /* Followers hear little of each other, so what a new leader remembers says nothing. */
     return roles_silence_ms(n, server) >= down_ms && (!node_is_leader(n) || roles_are_settled(n));
-}
-
-bool roles_have_idle_vote(const struct node *n)
-{
-    const struct raft_configuration *conf = &n->raft.configuration;
-    bool has_leaving = false;
-
-    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        has_leaving = has_leaving || (s->role == RAFT_VOTER && roles_is_leaving(n, s));
-    }
-    return has_leaving && change_count_voters(n) > roles_kept_voters(n);
 }
 
 bool roles_are_settled(const struct node *n)

@@ -57,11 +57,8 @@ unsigned roles_kept_voters(const struct node *n);
 /* Returns for how long the leader has not heard from this server. -1: that is not known. */
 int64_t roles_silence_ms(const struct node *n, const struct raft_server *server);
 
-/* Has this server said that it is stopping, or been silent for so long that it counts as down? */
+/* Has this server said that it is stopping, or does it count as down? */
 bool roles_is_leaving(const struct node *n, const struct raft_server *server);
-
-/* Are there more voters than are kept, and is one of them leaving? Then the leader is about to demote one. */
-bool roles_have_idle_vote(const struct node *n);
 
 /* Has the leader been the same for long enough to have heard from all that are up? */
 bool roles_are_settled(const struct node *n);

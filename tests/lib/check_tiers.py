@@ -34,6 +34,8 @@ SECOND_TIER = [
     "tests/tools/", "tests/archive/test_worst_days.py", "tests/cluster/test_databases_restart.py",
     "tests/cluster/test_large.py", "tests/run/test_own_load.py", "tests/run/test_remedies.py",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
+    "tests/cluster/test_instances.py::test_a_hundred_jobs_in_a_row",
+    "tests/cluster/test_instances.py::test_sequences_of_deploys",
     "tests/run/test_fail_closed.py::test_a_writer_that_is_hidden_at_each_call",
     "tests/run/test_stalls.py::test_a_program_that_exits_after_a_steady_run_starts_again_in_place",
 ]
