@@ -66,7 +66,7 @@ static bool count_absences(struct node *n)
     n->spares->voters = roles_shape(n)->voters;
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
         struct absence *a = ADD_RECORD(n, n->spares->absences, s->id);
-        int64_t silence = roles_silence_ms(n, s);
+        int64_t silence = surplus_silence_ms(n, s);
 
         if (a != NULL && silence >= timeout) {
             /* An absence is noticed only after an election timeout of silence, so it begins with that time. */
@@ -129,7 +129,7 @@ static void note_own_role(struct node *n, bool are_all_up)
 /* A member that is stopping does not count. */
 static bool is_up(const struct node *n, const struct raft_server *s)
 {
-    return s != NULL && roles_silence_ms(n, s) < (int64_t)n->raft.election_timeout &&
+    return s != NULL && surplus_silence_ms(n, s) < (int64_t)n->raft.election_timeout &&
            !health_table_has(n, s->id, HEALTH_STOPPING);
 }
 

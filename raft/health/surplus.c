@@ -1,8 +1,44 @@
 #include "raft/health/surplus.h"
 
 #include "raft/core/health_table.h"
+#include "raft/lease/cluster_status.h"
 #include "raft/membership/change.h"
 #include "raft/membership/roles.h"
+#include "raft/membership/versions.h"
+
+#define DOWN_TIMEOUTS 2 /* election timeouts */
+
+int64_t surplus_silence_ms(const struct node *n, const struct raft_server *server)
+{
+    const struct roster *roster = cluster_status_roster(n);
+    const struct roster_line *line = roster_find(roster, server->id);
+
+    if (node_is_leader(n)) {
+        return server->id == n->self.id ? 0 : node_last_heard_ms(n, server);
+    }
+    return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
+}
+
+/* Has this server said that it is stopping, or does it count as down? */
+static bool is_leaving(const struct node *n, const struct raft_server *server)
+{
+    int64_t down_ms = (int64_t)DOWN_TIMEOUTS * n->raft.election_timeout;
+
+    if (health_table_has(n, server->id, HEALTH_STOPPING)) {
+        return true;
+    }
+
+    /* The connection of a process that was killed closes at once. The wait is for one that is only being renewed. */
+    if (node_is_leader(n) && server->id != n->self.id && !peers_connected(n->peers, node_address(n, server)) &&
+        surplus_silence_ms(n, server) >= n->raft.election_timeout / 2) {
+        return true;
+    }
+
+    /* Followers hear little of each other, so what a new leader remembers says nothing. */
+    return surplus_silence_ms(n, server) >= down_ms && (!node_is_leader(n) || roles_are_settled(n));
+}
+
+/* ---- on the leader ---- */
 
 /* Is `a` the better one to demote? One that does not answer is, then one that is stopping. The leader comes last, because
  * it has to hand over first. */
@@ -14,8 +50,8 @@ static bool goes_before(const struct node *n, const struct raft_server *a, const
     if (change_answers_now(n, a) != change_answers_now(n, b)) {
         return !change_answers_now(n, a);
     }
-    if (roles_is_leaving(n, a) != roles_is_leaving(n, b)) {
-        return roles_is_leaving(n, a);
+    if (is_leaving(n, a) != is_leaving(n, b)) {
+        return is_leaving(n, a);
     }
     return b->id == n->self.id;
 }
@@ -29,7 +65,7 @@ bool surplus_shed(struct node *n)
     raft_id id;
 
     for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        has_leaving = has_leaving || (s->role == RAFT_VOTER && roles_is_leaving(n, s));
+        has_leaving = has_leaving || (s->role == RAFT_VOTER && is_leaving(n, s));
         if (s->role == RAFT_VOTER && goes_before(n, s, chosen)) {
             chosen = s;
         }
@@ -71,6 +107,34 @@ bool surplus_restore(struct node *n)
             roles_mark(n, s->id, SHAPE_UNLISTED);
         } else if (is_back(n, i)) {
             change_lead(n, &nobody, CHANGE_ENLIST, s->id);
+            return true;
+        }
+    }
+    return false;
+}
+
+/* ---- on a member that joins ---- */
+
+static bool is_heard_since(const struct node *n, const struct raft_server *voter, uint64_t since_ms)
+{
+    int64_t silence_ms = surplus_silence_ms(n, voter);
+    uint64_t told_ms = node_is_leader(n) ? node_now(n) : cluster_status_roster(n)->at_ms;
+
+    return silence_ms >= 0 && since_ms + (uint64_t)silence_ms <= told_ms && !is_leaving(n, voter);
+}
+
+bool surplus_is_undecided(const struct node *n, uint64_t since_ms)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+
+    if (!n->running || change_count_voters(n) <= roles_kept_voters(n)) {
+        return false;
+    }
+    if (!versions_member_has(n, node_leader(n, NULL), "0.9.0")) {
+        return false; /* a leader of 0.8.0 demotes nobody */
+    }
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        if (s->role == RAFT_VOTER && s->id != n->self.id && !is_heard_since(n, s, since_ms)) {
             return true;
         }
     }

@@ -26,11 +26,18 @@
 
 #include "raft/core/state.h"
 
+/* Returns for how long the leader has not heard from this server. -1: that is not known. */
+int64_t surplus_silence_ms(const struct node *n, const struct raft_server *server);
+
 /* On the leader, while no change is running: begins to demote a voter that is not needed and not there. Returns false if
  * there is none. */
 bool surplus_shed(struct node *n);
 
 /* Likewise: begins to promote a member that was away and is back. */
 bool surplus_restore(struct node *n);
+
+/* May the leader be about to demote a voter, because there are too many and it has not heard one since this time? Until it
+ * has, the loss of a further voter could stop the cluster. So a join waits, and with it the deploy. */
+bool surplus_is_undecided(const struct node *n, uint64_t since_ms);
 
 #endif

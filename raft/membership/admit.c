@@ -299,7 +299,7 @@ static bool is_further_gone(const struct node *n, const struct raft_server *a, c
     if (roles_is_away(n, a) != roles_is_away(n, b)) {
         return roles_is_away(n, a);
     }
-    return roles_silence_ms(n, a) > roles_silence_ms(n, b);
+    return node_last_heard_ms(n, a) > node_last_heard_ms(n, b);
 }
 
 /* In a full cluster: begins to remove the member that has been gone longest, and answers the process. */
@@ -319,7 +319,7 @@ static void make_room(struct node *n, struct requester *a)
         requester_answer(n, a, RPC_JOIN_REPLY, DUST_TOOBIG, "this cluster has 32 members, which is the limit");
         return;
     }
-    if (roles_are_settled(n) && (roles_is_away(n, chosen) || roles_silence_ms(n, chosen) >= gone_ms) &&
+    if (roles_are_settled(n) && (roles_is_away(n, chosen) || node_last_heard_ms(n, chosen) >= gone_ms) &&
         change_may_begin(n)) {
         report(&n->db->report, DUST_OK,
             "removing member %llu, which is down: the cluster is full, and %s wants to join",

@@ -22,9 +22,7 @@
 #include "raft/core/rights_table.h"
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
-#include "raft/lease/cluster_status.h"
 #include "raft/membership/bootstrap.h"
-#include "raft/membership/change.h"
 #include "raft/membership/contacts.h"
 #include "raft/membership/roles.h"
 #include "raft/membership/versions.h"
@@ -289,34 +287,8 @@ static bool fail_if_leader_is_refused(struct node *n)
     return true;
 }
 
-/* Has the leader heard this voter since it added the joiner? */
-static bool is_known_to_run(const struct node *n, const struct raft_server *voter)
-{
-    int64_t silence_ms = roles_silence_ms(n, voter);
-    uint64_t told_ms = node_is_leader(n) ? node_now(n) : cluster_status_roster(n)->at_ms;
-
-    return silence_ms >= 0 && n->join->joined_ms + (uint64_t)silence_ms <= told_ms && !roles_is_leaving(n, voter);
-}
-
-/* A new voter is one too many if another is down. Until the leader has demoted that one, the loss of a further voter would
- * stop the cluster, so a deploy must not go on yet. A leader of 0.8.0 demotes nobody. */
-static bool awaits_demotion(struct node *n)
-{
-    const struct raft_configuration *conf = &n->raft.configuration;
-    bool is_in_doubt = false;
-
-    if (n->opt.standby || change_count_voters(n) <= roles_kept_voters(n) ||
-        !versions_member_has(n, node_leader(n, NULL), "0.9.0")) {
-        return false;
-    }
-    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
-        is_in_doubt = is_in_doubt || (s->role == RAFT_VOTER && s->id != n->self.id && !is_known_to_run(n, s));
-    }
-    return is_in_doubt && !stalled(n);
-}
-
 /* Ask the members we were told of; and once taken in, see whether we have arrived. */
-void join_tick(struct node *n)
+void join_tick(struct node *n, bool is_held_back)
 {
     struct join *j = n->join;
     const struct raft_server *self;
@@ -340,7 +312,7 @@ void join_tick(struct node *n)
     self = inside_server(&n->raft, n->self.id); /* none while it waits for its disk (restart.c) */
     if (self != NULL && n->raft.last_applied >= j->join_index && n->db->page_size != 0 &&
         (n->opt.standby || n->opt.vote_later || self->role == RAFT_VOTER) && n->leader_ready &&
-        !awaits_demotion(n)) {
+        (!is_held_back || n->opt.standby || stalled(n))) {
         j->joining = false;
         node_set_up(n);
     } else if (stalled(n) && *n->opt.counted_on) {
@@ -366,7 +338,12 @@ void join_tick(struct node *n)
 void join_start(struct node *n)
 {
     n->join->joining = true;
-    join_tick(n);
+    join_tick(n, false);
+}
+
+uint64_t join_added_ms(const struct node *n)
+{
+    return n->join->joined_ms;
 }
 
 bool join_has_replaced(const struct node *n)

@@ -25,8 +25,12 @@ bool join_active(const struct node *n);
 /* Has this process joined in the place of a member that had its address? */
 bool join_has_replaced(const struct node *n);
 
-/* While it is: repeat the request, check the deadlines, and finish once it has caught up. */
-void join_tick(struct node *n);
+/* While it is: repeat the request, check the deadlines, and finish once it has caught up. A voter does not
+ * finish while `is_held_back`, unless nothing moves any more. */
+void join_tick(struct node *n, bool is_held_back);
+
+/* When the leader added this member, by node_now. 0: it has not. */
+uint64_t join_added_ms(const struct node *n);
 
 /* The member has waited so long, for this reason. Log that now and then, and fail the member at its time limit. */
 void join_wait(struct node *n, uint64_t waited_ms, const char *reason);

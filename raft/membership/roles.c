@@ -5,13 +5,11 @@
 
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
-#include "raft/lease/cluster_status.h"
 #include "raft/membership/change.h"
 #include "vfs/util/numbers.h"
 
 #define PERIOD_MS 1000U
 #define SETTLED_TIMEOUTS 2U /* election timeouts */
-#define DOWN_TIMEOUTS 2
 
 struct roles {
     struct shape shape;
@@ -62,35 +60,6 @@ unsigned roles_kept_voters(const struct node *n)
     uint64_t meant = roles_shape(n)->voters != 0 ? roles_shape(n)->voters : odd_part(change_count_voters(n));
 
     return (unsigned)most(ROLES_LEAST_KEPT, least(meant, MAX_MEMBERS));
-}
-
-int64_t roles_silence_ms(const struct node *n, const struct raft_server *server)
-{
-    const struct roster *roster = cluster_status_roster(n);
-    const struct roster_line *line = roster_find(roster, server->id);
-
-    if (node_is_leader(n)) {
-        return server->id == n->self.id ? 0 : node_last_heard_ms(n, server);
-    }
-    return line != NULL && node_now(n) - roster->at_ms < n->raft.election_timeout ? line->heard_ms : -1;
-}
-
-bool roles_is_leaving(const struct node *n, const struct raft_server *server)
-{
-    int64_t down_ms = (int64_t)DOWN_TIMEOUTS * n->raft.election_timeout;
-
-    if (health_table_has(n, server->id, HEALTH_STOPPING)) {
-        return true;
-    }
-
-    /* The connection of a process that was killed closes at once. The wait is for one that is only being renewed. */
-    if (node_is_leader(n) && server->id != n->self.id && !peers_connected(n->peers, node_address(n, server)) &&
-        roles_silence_ms(n, server) >= n->raft.election_timeout / 2) {
-        return true;
-    }
-
-    /* Followers hear little of each other, so what a new leader remembers says nothing. */
-    return roles_silence_ms(n, server) >= down_ms && (!node_is_leader(n) || roles_are_settled(n));
 }
 
 bool roles_are_settled(const struct node *n)

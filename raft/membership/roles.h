@@ -54,12 +54,6 @@ bool roles_is_away(const struct node *n, const struct raft_server *server);
 /* How many voters stay voters even if they are down? */
 unsigned roles_kept_voters(const struct node *n);
 
-/* Returns for how long the leader has not heard from this server. -1: that is not known. */
-int64_t roles_silence_ms(const struct node *n, const struct raft_server *server);
-
-/* Has this server said that it is stopping, or does it count as down? */
-bool roles_is_leaving(const struct node *n, const struct raft_server *server);
-
 /* Has the leader been the same for long enough to have heard from all that are up? */
 bool roles_are_settled(const struct node *n);
 

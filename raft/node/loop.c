@@ -28,6 +28,7 @@
 #include "raft/health/slow_disk.h"
 #include "raft/health/slow_leader.h"
 #include "raft/health/spares.h"
+#include "raft/health/surplus.h"
 #include "raft/lease/lease_leader.h"
 #include "raft/lease/lease_member.h"
 #include "raft/lease/read_lease_leader.h"
@@ -253,7 +254,7 @@ static void on_tick(uv_timer_t *timer)
     }
     bootstrap_tick(n);
     if (join_active(n)) {
-        join_tick(n);
+        join_tick(n, surplus_is_undecided(n, join_added_ms(n)));
     }
     if (n->running) {
         tick_instance(n);

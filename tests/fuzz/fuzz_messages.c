@@ -62,7 +62,7 @@ static void check_messages(const struct note *n)
     check_note(n, ROUND_TRIP(lease_request, n), RPC_LEASE_REQUEST, "nnnnnnnn", lease_slots);
     check_note(n, ROUND_TRIP(join_request, n), RPC_JOIN, "nbnb---n", REQUEST | TEXT | DATA);
     check_note(n, ROUND_TRIP(join_reply, n), RPC_JOIN_REPLY, "nnnn----", REQUEST | TEXT | DATA);
-    check_note(n, ROUND_TRIP(change_request, n), RPC_CHANGE, "nnbb----", REQUEST);
+    check_note(n, ROUND_TRIP(change_request, n), RPC_CHANGE, "nnbbn---", REQUEST);
     check_note(n, ROUND_TRIP(removal_notice, n), RPC_REMOVED, "nnn-----", 0);
     check_note(n, ROUND_TRIP(clone_notice, n), RPC_CLONE_DETECTED, "n-------", 0);
     check_note(n, ROUND_TRIP(retire_notice, n), RPC_RETIRE, "n-------", IDS);

@@ -8,6 +8,7 @@
 
 #include <cmocka.h>
 
+#include "raft/core/health_table.h"
 #include "raft/core/state.h"
 #include "raft/membership/clone_check.h"
 
@@ -107,6 +108,21 @@ static void test_more_members_than_lines(void **state)
 
 static unsigned n_news;
 
+static struct node *new_node(void)
+{
+    struct node *n = calloc(1, sizeof *n);
+
+    assert_non_null(n);
+    n->health_table = health_table_new();
+    return n;
+}
+
+static void free_node(struct node *n)
+{
+    free(n->health_table);
+    free(n);
+}
+
 static void hear(struct node *n, uint64_t id, uint32_t number)
 {
     struct wire_head h = {.from = id, .boot = STARTS_BOOT(number, 1)};
@@ -120,7 +136,7 @@ static void hear(struct node *n, uint64_t id, uint32_t number)
  * anew with each message. */
 static void test_members_that_came_and_went(void **state)
 {
-    struct node *n = calloc(1, sizeof *n);
+    struct node *n = new_node();
 
     (void)state;
     assert_non_null(n);
@@ -138,12 +154,12 @@ static void test_members_that_came_and_went(void **state)
     }
     assert_int_equal(n_news, 2 + 2 * MEMBER_SEEN_MAX);
     raft_configuration_close(&n->raft.configuration);
-    free(n);
+    free_node(n);
 }
 
 static void test_a_late_message_accuses_nobody(void **state)
 {
-    struct node *n = calloc(1, sizeof *n);
+    struct node *n = new_node();
     struct wire_head late = {.from = 1, .boot = STARTS_BOOT(4, 1), .address = ""};
     struct wire_head twin = {.from = 1, .boot = STARTS_BOOT(5, 3), .address = ""};
     struct database db = {0};
@@ -161,7 +177,7 @@ static void test_a_late_message_accuses_nobody(void **state)
     assert_int_equal(report_last(&db.report, &line, 1), 1);
     assert_int_equal(line.code, DUST_REFUSED);
     report_deinit(&db.report);
-    free(n);
+    free_node(n);
 }
 
 int main(void)
