@@ -543,6 +543,20 @@ void conn_trace_rows(struct conn *c, enum rows_reason reason, bool on)
     }
 }
 
+static const char *first_path(const struct dfile *f)
+{
+    return f->db->first != NULL ? f->db->first->path : f->db->path;
+}
+
+void conn_share_tokens(struct conn *c)
+{
+    for (struct dfile *f = c->files; c->locks.file != NULL && f != NULL; f = f->next) {
+        if (strcmp(first_path(f), first_path(c->locks.file)) == 0) {
+            f->held = c->locks.file->held;
+        }
+    }
+}
+
 /* ---- for the VFS ---- */
 
 void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db)
@@ -554,6 +568,7 @@ void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db)
     }
     f->next = c->files;
     c->files = f;
+    conn_share_tokens(c);
     c->maybe_exclusive = true;
     if (!c->hooked && lib->api->trace_v2 != NULL) {
         conn_set_hook(c);
@@ -577,6 +592,9 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
     (void)lib;
     if (c == NULL) {
         return;
+    }
+    if (f == c->locks.file) {
+        c->locks.end(c);
     }
     for (struct dfile **p = &c->files; *p != NULL; p = &(*p)->next) {
         if (*p == f) {

@@ -21,6 +21,15 @@ struct program_trace {
     void *argument;
 };
 
+struct conn;
+
+/* The named locks that the connection has or waits for (ext/sql/lock_functions.h). */
+struct conn_locks {
+    struct connection_lock *first;
+    struct dfile *file; /* through which they were taken; NULL: there are none */
+    void (*end)(struct conn *c); /* is called when that file closes */
+};
+
 struct conn {
     struct conn *next;
     struct sqlite_lib *lib;
@@ -39,6 +48,7 @@ struct conn {
     int total_changes; /* of the connection, when that began */
     enum second_run second_run;
     struct program_trace program_trace;
+    struct conn_locks locks;
     unsigned rows_reasons; /* a set of enum rows_reason */
     bool has_lost;    /* its transaction was rolled back, and the program may not know (lost_transaction.h) */
     struct reads *reads; /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
@@ -67,6 +77,9 @@ void conn_trace_rows(struct conn *c, enum rows_reason reason, bool on);
 
 /* Runs a statement of dust's own on the connection, which the statement hook then ignores. A SQLite code. */
 int conn_run(struct conn *c, const char *sql);
+
+/* Gives the tokens of `locks.file` to the connection's other files of the same member. */
+void conn_share_tokens(struct conn *c);
 
 /* In a forked child, before anything else: all files that are open are the parent's (vfs/file/forked.h). */
 void conns_forked(void);

@@ -24,6 +24,7 @@
 #include "ext/sql/caller.h"
 #include "ext/sql/database_host.h"
 #include "ext/sql/functions.h"
+#include "ext/sql/lock_functions.h"
 #include "ext/sql/powers.h"
 #include "ext/sql/run_api.h"
 #include "ext/sql/tables.h"
@@ -32,6 +33,7 @@
 #include "ext/util/sqlite_api.h"
 #include "ext/util/version.h"
 #include "vfs/file/cksumvfs.h"
+#include "vfs/file/fencing.h"
 #include "vfs/file/interrupt.h"
 #include "vfs/file/private_cache.h"
 #include "vfs/format/mark.h"
@@ -340,6 +342,78 @@ static void fn_status(struct args *a, struct hosted *h)
     rows_free(&out);
 }
 
+static void fail_without_member(struct args *a, const char *function)
+{
+    const char *path = private_cache_main_path(a->c->lib, a->c->db);
+    struct err e;
+
+    if (a->c->files != NULL || path == NULL || !registry_is_member_path(path) || unmarked(a, path, &e) == DUST_OK) {
+        err_set(&e, DUST_MISUSE,
+            "%s(): this connection's database is not a member of a cluster. To create a cluster, run SELECT "
+            "dust_start('127.0.0.1:4001')",
+            function);
+    }
+    fail(a, &e);
+}
+
+/* Reads the optional last argument of dust_lock and dust_unlock. Fails the call, and returns false, if it is wrong. */
+static bool read_poll(struct args *a, int i, bool *polls)
+{
+    const char *word = arg_text(a, i);
+    struct err e;
+
+    *polls = i < a->n;
+    if (!*polls || (word != NULL && strcmp(word, "poll") == 0)) {
+        return true;
+    }
+    err_set(&e, DUST_MISUSE, "the optional last argument of dust_lock and dust_unlock can only be 'poll'");
+    fail(a, &e);
+    return false;
+}
+
+static void give_lock_result(struct args *a, int rv, int64_t result, const struct err *e)
+{
+    if (rv != DUST_OK) {
+        fail(a, e);
+    } else if (result == LOCK_RESULT_NULL) {
+        a->api->result_null(a->ctx);
+    } else {
+        a->api->result_int64(a->ctx, result);
+    }
+}
+
+static void fn_lock(struct args *a, struct hosted *h)
+{
+    int type = a->api->value_numeric_type(a->v[1]);
+    int64_t ms = type == SQLITE_INTEGER || type == SQLITE_FLOAT ? a->api->value_int64(a->v[1]) : -1, result = 0;
+    struct err e;
+    bool polls;
+
+    if (h == NULL) {
+        fail_without_member(a, "dust_lock");
+    } else if (read_poll(a, 2, &polls)) {
+        int rv = lock_function_take(a->c, arg_text(a, 0), ms, polls, &result, &e);
+
+        give_lock_result(a, rv, result, &e);
+    }
+}
+
+/* A lock can still be given up after its member has left the cluster. */
+static void fn_unlock(struct args *a, struct hosted *h)
+{
+    int64_t result = 0;
+    struct err e;
+    bool polls;
+
+    if (h == NULL && a->c->locks.file == NULL) {
+        fail_without_member(a, "dust_unlock");
+    } else if (read_poll(a, 1, &polls)) {
+        int rv = lock_function_release(a->c, arg_text(a, 0), polls, &result, &e);
+
+        give_lock_result(a, rv, result, &e);
+    }
+}
+
 /* SQL cannot make such a pointer, so for SQL the function does nothing. */
 static void fn_archive_api(struct args *a, struct hosted *h)
 {
@@ -368,6 +442,10 @@ static const struct function functions[] = {
     {"dust_recover", 3, fn_recover},
     {"dust_status", 0, fn_status},
     {"dust_status", 1, fn_status},
+    {"dust_lock", 2, fn_lock},
+    {"dust_lock", 3, fn_lock},
+    {"dust_unlock", 1, fn_unlock},
+    {"dust_unlock", 2, fn_unlock},
     {ARCHIVE_API_FUNCTION, 1, fn_archive_api},
 };
 #define N_FUNCTIONS (sizeof functions / sizeof functions[0])
@@ -439,7 +517,7 @@ static void call_callable(struct args *a, const struct callable *called, struct 
 {
     const struct callable *fenced = databases_fenced_call(called->name);
     const struct dfile *f = fenced != NULL ? lookup_file(a->c) : NULL;
-    const struct callable *what = f != NULL && f->token != 0 ? fenced : called;
+    const struct callable *what = f != NULL && fencing_first_token(f) != 0 ? fenced : called;
     struct rows args = {.columns = what->n_args}, out = {.columns = 1};
     struct cell *row = what->n_args != 0 ? row_new(&args) : NULL;
     struct err e;
@@ -450,7 +528,7 @@ static void call_callable(struct args *a, const struct callable *called, struct 
         return;
     }
     if (what != called) {
-        cell_int(&row[called->n_args], f->token);
+        cell_int(&row[called->n_args], fencing_first_token(f));
     }
     for (unsigned i = 0; i < called->n_args; i++) {
         switch (a->api->value_type(a->v[i])) {
@@ -515,16 +593,7 @@ static void call(unsigned number, sqlite3_context *ctx, int n, sqlite3_value **v
     } else if (r->f != NULL) {
         r->f->run(&a, h);
     } else if (h == NULL) {
-        const char *path = private_cache_main_path(lib, r->c->db);
-
-        if (r->c->files != NULL || path == NULL || !registry_is_member_path(path) ||
-            unmarked(&a, path, &e) == DUST_OK) {
-            err_set(&e, DUST_MISUSE,
-                "%s(): this connection's database is not a member of a cluster. To create a cluster, run SELECT "
-                "dust_start('127.0.0.1:4001')",
-                r->callable->name);
-        }
-        fail(&a, &e);
+        fail_without_member(&a, r->callable->name);
     } else {
         if (strcmp(r->callable->name, "dust_leave") == 0) {
             departure_note_own_request();

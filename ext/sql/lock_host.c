@@ -69,6 +69,9 @@ static const char *state_of(const struct node_locks *locks, unsigned i)
     if (row->state == LOCK_PAUSED) {
         return "paused";
     }
+    if (lock_is_of_connection(row)) {
+        return "connection";
+    }
     if (lock_is_moving(row)) {
         return "moving";
     }
@@ -100,7 +103,7 @@ int lock_fill_table(struct hosted *h, const struct cell *args, struct rows *r, s
         if (gmtime_r(&seconds, &tm) != NULL && strftime(since, sizeof since, "%Y-%m-%dT%H:%M:%SZ", &tm) != 0) {
             cell_text(r, &c[6], since);
         }
-        if (row->next != 0) {
+        if (row->next != 0 && !lock_is_of_connection(row)) {
             cell_int(&c[7], row->next);
         }
     }

@@ -104,6 +104,14 @@ struct run_api {
     void (*report_feed)(struct dfile *f, const struct feed_report *report);
 };
 
+/* A member's file without a SQLite connection. All zeros: closed. */
+struct member_file {
+    const struct run_api *api;
+    struct dfile *f;
+    sqlite3_file *memory;
+    const char *name;
+};
+
 extern const struct run_api run_api;
 
 #endif

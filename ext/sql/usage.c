@@ -13,6 +13,7 @@ const struct usage usages[] = {
     {"dust_join", "own_address, address_of_a_member [, keyfile]", "'127.0.0.1:4002', '127.0.0.1:4001'"},
     {"dust_leader", "", NULL},
     {"dust_leave", "", NULL},
+    {"dust_lock", "name, ms [, 'poll']", "'migrate', 60000"},
     {"dust_outcome", "id [, after]", NULL},
     {"dust_promote", "id", NULL},
     {"dust_recover", "src, dest [, 'force']", "'app.db', 'new.db'"},
@@ -23,6 +24,7 @@ const struct usage usages[] = {
     {"dust_status", "[name]", "'role'"},
     {"dust_stopping", "", NULL},
     {"dust_transfer", "id", NULL},
+    {"dust_unlock", "name [, 'poll']", "'migrate'"},
     {"dust_version", "", NULL},
     {"dust_wait", "index, ms", NULL},
 };

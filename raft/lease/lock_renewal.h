@@ -8,7 +8,7 @@
  *
  * Invariant: if a majority of the voters heard no renewal during one period, then no renewal that was sent after its start
  * was confirmed by a majority before its end. The holder has seen that too, and gives the lock up for good
- * (tools/common/lock_claim.h). This needs clocks that run at about the same speed; they need not agree. It only keeps two
+ * (ext/sql/lock_claim.h). This needs clocks that run at about the same speed; they need not agree. It only keeps two
  * copies of a program from running at once. The data is protected by vfs/file/fencing.h.
  *
  * A token also has a number that says how far its holder has come with its work. Each message carries it, and each member

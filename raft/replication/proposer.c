@@ -276,7 +276,12 @@ void proposer_poll(struct node *n)
 static bool is_fenced_off(struct node *n, struct sequence *q, const struct entry *entry)
 {
     uint64_t token = entry->part == 0 ? entry->token : q->stream_token;
+    const struct connection_tokens *more = entry->part == 0 ? &entry->more : &q->stream_more;
     enum token_state state = token != 0 && !BUG(FENCE) ? named_locks_judge(n, token) : TOKEN_HELD;
+
+    for (unsigned i = 0; i < more->n && state == TOKEN_HELD; i++) {
+        state = named_locks_judge(n, more->tokens[i]);
+    }
 
     /* Only a loss that is committed is final. While it is in doubt, the origin sends the transaction again. */
     if (state == TOKEN_LOST) {
@@ -306,6 +311,7 @@ static void advance_sequence(struct node *n, struct sequence *q, const struct en
     q->stream = entry->id;
     if (entry->part == 0) {
         q->stream_token = entry->token;
+        q->stream_more = entry->more;
         q->stream_ms = q->taken_ms;
     }
     if (!entry->last) {

@@ -15,11 +15,12 @@ struct sequence {
     struct vid tail;                   /* the last transaction proposed */
     struct vid proposed[PROPOSED_MAX]; /* a ring of the most recent ones */
     unsigned n_proposed;
-    struct vid stream;     /* the transaction whose chunks are being proposed */
-    uint32_t stream_next;  /* its next chunk; 0: there is no such transaction */
-    uint64_t stream_ms;    /* when its first chunk was accepted */
-    uint64_t stream_token; /* of the named lock that it was written under */
-    uint64_t taken_ms;     /* when a chunk was last accepted */
+    struct vid stream;                    /* the transaction whose chunks are being proposed */
+    uint32_t stream_next;                 /* its next chunk; 0: there is no such transaction */
+    uint64_t stream_ms;                   /* when its first chunk was accepted */
+    uint64_t stream_token;                /* of the named lock that it was written under */
+    struct connection_tokens stream_more; /* … and of the others */
+    uint64_t taken_ms;                    /* when a chunk was last accepted */
 
     struct vid fenced; /* the last transaction that was refused because its named lock is lost */
 };

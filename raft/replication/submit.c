@@ -414,7 +414,7 @@ static void abort_if_fenced(struct replica *r)
     applier_cancel(r);
     v = store_void(r->db->store, v);
     submit_fail(r, DUST_VOID,
-        "the transaction was aborted because this program has lost its lock (dust run --lock), and another copy may be "
+        "the transaction was aborted because this program has lost its lock (dust run --lock or dust_lock), and another copy may be "
         "running. Nothing was written");
     for (; v != NULL; v = next) {
         next = v->next;

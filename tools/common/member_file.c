@@ -51,7 +51,8 @@ int member_file_open(struct member_file *m, const char *path, struct err *e)
 
     /* xOpen needs a name in SQLite's own layout, with the journal's name and the URI parameters behind it. */
     journal = sqlite3_mprintf("%s-journal", path);
-    *m = (struct member_file){.memory = calloc(1, (size_t)vfs->szOsFile),
+    *m = (struct member_file){.api = member_api,
+        .memory = calloc(1, (size_t)vfs->szOsFile),
         .name = journal != NULL ? sqlite3_create_filename(path, journal, "", 0, NULL) : NULL};
     sqlite3_free(journal);
     if (m->memory != NULL && m->name != NULL &&

@@ -4,13 +4,6 @@
 
 #include "ext/sql/run_api.h"
 
-/* All zeros: closed. */
-struct member_file {
-    struct dfile *f;
-    sqlite3_file *memory;
-    const char *name;
-};
-
 /* Set by the first member_file_open that succeeds. */
 extern const struct run_api *member_api;
 

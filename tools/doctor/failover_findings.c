@@ -1,7 +1,7 @@
 #include "tools/doctor/failover_findings.h"
 
+#include "ext/sql/lock_claim.h"
 #include "tools/common/first_database.h"
-#include "tools/common/lock_claim.h"
 #include "tools/common/shell_word.h"
 #include "tools/doctor/remedy.h"
 #include "vfs/util/data_dir.h"
@@ -348,11 +348,12 @@ void failover_check(struct exam *x)
         check_stopped(x, i);
     }
 
-    /* Then come the locks without a start record. The webhook's is no program's. */
+    /* Then come the locks without a start record. The webhook's and those of connections are no program's. */
     for (size_t i = 0; exam_has_leader(x) && text(x, FACTS_LOCKS, i, "name") != NULL; i++) {
         const char *name = text(x, FACTS_LOCKS, i, "name");
+        bool is_of_program = !is(name, WEBHOOK_LOCK) && !is(text(x, FACTS_LOCKS, i, "state"), "connection");
 
-        if (!is(name, WEBHOOK_LOCK) && first_record_of(x, name) == NO_ROW) {
+        if (is_of_program && first_record_of(x, name) == NO_ROW) {
             check_unrecorded_lock(x, name);
         }
     }

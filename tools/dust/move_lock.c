@@ -1,9 +1,10 @@
 /* dust transfer --lock NAME. The states of a move are in vfs/format/lock_table.h. */
 #include <poll.h>
 
+#include "ext/sql/lock_claim.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/lock_claim.h"
+#include "tools/common/member_file.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/subcommands.h"

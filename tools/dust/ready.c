@@ -151,7 +151,7 @@ static int check_lock(struct link *link, const char *name, uint64_t until, struc
         explain_if_cut_off(link, name, until, e);
     } else if (rv == DUST_OK && is_text(&row[STATE], "paused")) {
         rv = err_set(e, DUST_BUSY, "its program is paused, until `dust resume`");
-    } else if (rv == DUST_OK && !is_text(&row[STATE], "held")) {
+    } else if (rv == DUST_OK && !is_text(&row[STATE], "held") && !is_text(&row[STATE], "connection")) {
         rv = err_set(e, DUST_BUSY, "its lock %s has expired or is moving", name);
     }
     rows_free(&locks);

@@ -6,11 +6,11 @@
 #include <string.h>
 #include <sys/stat.h>
 
+#include "ext/sql/lock_claim.h"
 #include "raft/identity/database_name.h"
 #include "raft/identity/owning_member.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
-#include "tools/common/lock_claim.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/destination.h"
@@ -247,7 +247,7 @@ static char *names_of_locks(sqlite3 *db)
         "WITH stored(name) AS (SELECT substr(name, at, length(name) - at - length('" FILE_STORE_SUFFIX "') + 1) FROM "
         "(SELECT name, instr(name, '" FILE_STORE_PREFIX "') + length('" FILE_STORE_PREFIX "') AS at "
         "FROM temp.dust_databases WHERE " IS_STORE ")), "
-        "used(name) AS (SELECT name FROM temp.dust_locks WHERE name != '" WEBHOOK_LOCK "' "
+        "used(name) AS (SELECT name FROM temp.dust_locks WHERE name != '" WEBHOOK_LOCK "' AND state != 'connection' "
         "UNION SELECT name FROM temp.dust_starts WHERE kind = 'lock') "
         "SELECT coalesce((SELECT group_concat(name, ', ') FROM stored), (SELECT group_concat(name, ', ') FROM used), "
         "'" DEFAULT_LOCK "')";

@@ -1,7 +1,7 @@
 /* foreground - the process of `dust run`, which stays as an ancestor of its program.
  *
  * It runs the host on a thread (hosting.h), answers the program's trapped calls (tools/view/server.h), and holds the named
- * lock (tools/common/lock_claim.h). A launcher starts and stops the program.
+ * lock (ext/sql/lock_claim.h). A launcher starts and stops the program.
  *
  *   opening ──the members run──▶ the run loop (run_loop.h) ──the program is not to run again──▶ finishing
  *

@@ -24,7 +24,8 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "tools/common/lock_claim.h"
+#include "ext/sql/lock_claim.h"
+#include "tools/common/member_file.h"
 #include "tools/run/program.h"
 
 struct launcher {

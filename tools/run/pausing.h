@@ -8,8 +8,9 @@
 #ifndef DUST_TOOLS_RUN_PAUSING_H
 #define DUST_TOOLS_RUN_PAUSING_H
 
+#include "ext/sql/lock_claim.h"
 #include "raft/health/program_report.h"
-#include "tools/common/lock_claim.h"
+#include "tools/common/member_file.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/run_record.h"
 

@@ -4,9 +4,10 @@
 
 #include <sqlite3.h>
 
+#include "ext/sql/lock_claim.h"
 #include "raft/health/program_report.h"
 #include "raft/util/address.h"
-#include "tools/common/lock_claim.h"
+#include "tools/common/member_file.h"
 #include "tools/common/open_files.h"
 #include "tools/dust/command.h"
 

@@ -20,6 +20,11 @@ uint64_t fencing_token_for(const char *path)
     return token != 0 && *end == ':' && strcmp(end + 1, path) == 0 ? token : 0;
 }
 
+uint64_t fencing_first_token(const struct dfile *f)
+{
+    return f->token != 0 || f->held.n == 0 ? f->token : f->held.tokens[0];
+}
+
 /* Waits briefly until the page store has the tokens of the file's snapshot. Returns false if they do not come. */
 static bool await_tokens(struct dfile *f)
 {
@@ -72,10 +77,10 @@ int fencing_await_files(struct dfile *f, struct err *e)
     return rv != DUST_OK ? rv : await_files_of_others(f, wait, e);
 }
 
-/* Refuses the commit of a program that no longer holds its named lock. */
+/* Refuses the commit of a program or a connection that no longer holds its named lock. */
 int fencing_check(struct dfile *f, struct err *e)
 {
-    if (f->token == 0 || BUG(FENCE)) {
+    if (fencing_first_token(f) == 0 || BUG(FENCE)) {
         return DUST_OK;
     }
 
@@ -83,13 +88,19 @@ int fencing_check(struct dfile *f, struct err *e)
     if ((lock_tokens_may_change(f->store, f->snap.seq) && file_wait_agreed(f, f->snap.seq, &f->snap_id) != DUST_OK) ||
         !await_tokens(f)) {
         return err_set(e, DUST_STALE,
-            "this member cannot tell yet whether the program still holds its lock (dust run --lock): roll back and "
-            "retry");
+            "this member cannot tell yet whether the program still holds its named lock: roll back and retry");
     }
-    if (!lock_tokens_has(f->store, f->token)) {
+    if (f->token != 0 && !lock_tokens_has(f->store, f->token)) {
         return err_set(e, DUST_REFUSED,
             "cannot commit: this program has lost its lock (dust run --lock), and another copy may be running. It has "
             "to exit");
+    }
+    for (unsigned i = 0; i < f->held.n; i++) {
+        if (!lock_tokens_has(f->store, f->held.tokens[i])) {
+            return err_set(e, DUST_REFUSED,
+                "cannot commit: this connection has lost its lock (dust_lock), and another may hold it. Roll back, and "
+                "call dust_unlock");
+        }
     }
     return DUST_OK;
 }

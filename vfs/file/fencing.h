@@ -1,4 +1,5 @@
-/* fencing - keeps a program from committing once its named lock has gone to another (`dust run --lock`).
+/* fencing - keeps a program from committing once its named lock has gone to another (`dust run --lock`), and likewise
+ * a connection (dust_lock()). A file can have the program's token and several of its connection's, and needs them all.
  *
  * A change of the locks is a transaction, and so makes a version. A file with a token commits only if the token is held in
  * the parent version, or in a later one. No clock is involved:
@@ -22,6 +23,9 @@
 #define FENCING_VARIABLE "LIBDUST_FENCE"
 
 struct dfile;
+
+/* The program's token, or else the connection's first one, or 0. */
+uint64_t fencing_first_token(const struct dfile *f);
 
 /* The token in the environment for the database at this path, or 0. */
 uint64_t fencing_token_for(const char *path);

@@ -26,6 +26,7 @@
 #include "vfs/file/waiting.h"
 #include "vfs/file/write_state.h"
 #include "vfs/file/sqltext.h"
+#include "vfs/format/lock_table.h"
 #include "vfs/format/mark.h"
 #include "vfs/store/txn.h"
 #include "vfs/write/pace.h"
@@ -127,6 +128,7 @@ struct dfile {
     bool waits; /* it has one that waits */
     struct waiting waiting;
     uint64_t token;       /* of the named lock that its commits need (fencing.h); 0: none */
+    struct connection_tokens held; /* … and of the connection's own locks */
     struct store *expiry_store; /* while a read waits: the one that says when that lock expires (interrupt.h); else NULL */
     struct stuck_sign stuck_sign;
     const uint8_t *locks; /* the table of named locks that the commit under way carries (direct.h) */

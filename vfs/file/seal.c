@@ -113,6 +113,7 @@ static bool looks_like_vacuum(const struct dfile *f, const uint8_t before[HEADER
 static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages, struct txn_page *pages, uint32_t n,
     struct sealed **out, struct err *e)
 {
+    unsigned n_first = f->token == 0 && f->held.n != 0; /* of the connection's tokens */
     struct entry_meta meta = {
         .parent = *parent,
         .origin = f->db->origin,
@@ -124,7 +125,9 @@ static int seal_txn(struct dfile *f, const struct vid *parent, uint32_t n_pages,
         .time_us = commit_time_next(f->store),
         .locks = f->locks,
         .locks_len = f->locks_len,
-        .token = f->db->id != 0 ? f->token : 0,
+        .token = f->db->id != 0 ? fencing_first_token(f) : 0,
+        .more_tokens = f->held.tokens + n_first,
+        .n_more_tokens = f->db->id != 0 ? f->held.n - n_first : 0,
         .is_rewrite = f->is_rewrite,
         .dir = f->db->dir,
     };

@@ -25,8 +25,8 @@
  * of the text, so the id covers it.
  * Before the time there may be a new table of named locks: a NUL, the table (lock_table.h), a NUL, the letter L, and 8
  * bytes with the table's length. A transaction of an added database has the token of a named lock there instead: a NUL,
- * the letter F, and 8 bytes. Before all of these, a NUL and the letter V say that the transaction rewrites the database
- * (raft/health/erasure.c). Versions before 0.9.0 take those two bytes for text.
+ * the letter F, and 8 bytes; once for each of its locks. Before all of these, a NUL and the letter V say that the transaction
+ * rewrites the database (raft/health/erasure.c). Versions before 0.9.0 take those two bytes, and all tokens but the last, for text.
  *
  * A record:
  *     varint  page number
@@ -198,13 +198,24 @@ static void split_off_time(struct entry *x)
     }
 }
 
-static void split_off_token(struct entry *x)
+static bool split_off_token(struct entry *x, uint64_t *token)
 {
     const uint8_t *end = (const uint8_t *)x->sql + x->sql_len;
+    bool is_there = x->sql_len >= TOKEN_SIZE && end[-TOKEN_SIZE] == '\0' && end[1 - TOKEN_SIZE] == TOKEN_TAG;
 
-    if (x->sql_len >= TOKEN_SIZE && end[-TOKEN_SIZE] == '\0' && end[1 - TOKEN_SIZE] == TOKEN_TAG) {
+    if (is_there) {
         x->sql_len -= TOKEN_SIZE;
-        x->token = get64(end - 8);
+        *token = get64(end - 8);
+    }
+    return is_there;
+}
+
+static void split_off_tokens(struct entry *x)
+{
+    (void)split_off_token(x, &x->token);
+    x->more.n = 0;
+    while (x->more.n < CONNECTION_LOCKS_MAX && split_off_token(x, &x->more.tokens[x->more.n])) {
+        x->more.n++;
     }
 }
 
@@ -249,7 +260,7 @@ bool entry_peek(const void *buf, size_t len, struct entry *out)
     out->time_us = out->token = out->locks_len = 0;
     out->locks = NULL;
     split_off_time(out);
-    split_off_token(out);
+    split_off_tokens(out);
     split_off_locks(out);
     split_off_rewrite(out);
     return true;
@@ -316,7 +327,7 @@ int entry_decode(const void *buf, size_t len, struct entry *out, struct err *e)
         return damaged(e, "a page in it is malformed");
     }
     split_off_time(&x);
-    split_off_token(&x);
+    split_off_tokens(&x);
     split_off_locks(&x);
     split_off_rewrite(&x);
     *out = x;

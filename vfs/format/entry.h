@@ -12,6 +12,7 @@
 #ifndef DUST_VFS_ENTRY_H
 #define DUST_VFS_ENTRY_H
 
+#include "vfs/format/lock_table.h"
 #include "vfs/format/vid.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/err.h"
@@ -40,6 +41,8 @@ struct entry_meta {
     const uint8_t *locks;   /* the new table of named locks (lock_table.h), if locks_len is not 0 */
     size_t locks_len;
     uint64_t token;  /* of the named lock that it is written under; 0: none, or it is of the first database */
+    const uint64_t *more_tokens; /* if it is written under several locks; CONNECTION_LOCKS_MAX at most */
+    unsigned n_more_tokens;
     bool is_rewrite; /* it replaces the whole database, as a VACUUM does, so what was there before is to be erased */
     const char *dir; /* for the scratch files of a large one, or NULL; has to live until the seal ends */
 };
@@ -125,6 +128,7 @@ struct entry {
     const uint8_t *locks; /* as in entry_meta; only in part 0 */
     uint32_t locks_len;
     uint64_t token;                 /* likewise */
+    struct connection_tokens more;  /* likewise */
     bool is_rewrite;                /* likewise */
     uint32_t n_records;             /* in this part */
     uint32_t first_pgno, last_pgno; /* of this part; 0 if it has no records */

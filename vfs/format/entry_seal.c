@@ -57,10 +57,18 @@ static size_t room_for(const struct seal *s, size_t used)
     return used + ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + 2 * (size_t)s->meta.page_size;
 }
 
+static void append_token(struct seal *s, uint64_t token)
+{
+    s->buf[s->used] = '\0';
+    s->buf[s->used + 1] = TOKEN_TAG;
+    put64(s->buf + s->used + 2, token);
+    s->used += TOKEN_SIZE;
+}
+
 int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, struct err *e)
 {
     size_t text_len = meta->sql_len + (meta->locks_len != 0 ? meta->locks_len + LOCKS_OVERHEAD : 0) +
-                      (meta->token != 0 ? TOKEN_SIZE : 0) + (meta->is_rewrite ? REWRITE_SIZE : 0);
+                      ((meta->token != 0) + (size_t)meta->n_more_tokens) * TOKEN_SIZE + (meta->is_rewrite ? REWRITE_SIZE : 0);
 
     s->buf = NULL;
     s->parts = NULL;
@@ -104,11 +112,11 @@ int seal_begin(struct seal *s, const struct entry_meta *meta, size_t part_max, s
         s->buf[s->used - 9] = LOCKS_TAG;
         put64(s->buf + s->used - 8, meta->locks_len);
     }
+    for (unsigned i = 0; i < meta->n_more_tokens; i++) {
+        append_token(s, meta->more_tokens[i]);
+    }
     if (meta->token != 0) {
-        s->buf[s->used] = '\0';
-        s->buf[s->used + 1] = TOKEN_TAG;
-        put64(s->buf + s->used + 2, meta->token);
-        s->used += TOKEN_SIZE;
+        append_token(s, meta->token);
     }
     if (meta->time_us != 0) {
         s->buf[s->used] = '\0';

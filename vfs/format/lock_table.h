@@ -1,4 +1,4 @@
-/* lock_table - the cluster's named locks (`dust run --lock`), and their encoding in log entries and Raft snapshots.
+/* lock_table - the cluster's named locks (`dust run --lock`, dust_lock()), and their encoding in log entries and Raft snapshots.
  *
  *     0  1  the number of rows
  *     then, for each row:
@@ -19,6 +19,7 @@
 #include <stdint.h>
 
 #define LOCKS_MAX 64U
+#define CONNECTION_LOCKS_MAX 8U /* that one connection holds at once */
 #define LOCK_NAME_SIZE 64U
 #define LOCK_ROW_FIXED_BYTES 37U
 #define LOCK_TABLE_BYTES_MAX (1 + LOCKS_MAX * (LOCK_NAME_SIZE + LOCK_ROW_FIXED_BYTES))
@@ -37,7 +38,7 @@ struct lock_row {
     uint64_t member;
     uint64_t token;    /* of this grant; a later grant has a higher one */
     uint64_t since_us; /* since 1970, by the holder's clock; only for display */
-    uint64_t next;     /* a member, or 0 */
+    uint64_t next;     /* a member, or 0; see lock_is_of_connection */
     uint32_t lease_ms; /* others may take the lock when the holder has not renewed it for so long */
     enum lock_state state;
 };
@@ -45,6 +46,12 @@ struct lock_row {
 struct lock_table {
     unsigned n;
     struct lock_row rows[LOCKS_MAX];
+};
+
+/* The tokens of the locks that a connection has taken, and has not given up. */
+struct connection_tokens {
+    unsigned n;
+    uint64_t tokens[CONNECTION_LOCKS_MAX];
 };
 
 /* A holder that has no confirmed renewal for so long stops its program, and then kills it. */
@@ -62,6 +69,12 @@ static inline uint32_t lock_kill_after_ms(uint32_t lease_ms)
 static inline bool lock_is_moving(const struct lock_row *row)
 {
     return row->state == LOCK_ACCEPTED || row->state == LOCK_RESERVED;
+}
+
+/* Was it taken by dust_lock()? Such a lock never moves, so its own member is the next. Version 0.8.0 sees it as held. */
+static inline bool lock_is_of_connection(const struct lock_row *row)
+{
+    return row->state == LOCK_HELD && row->next == row->member;
 }
 
 /* 1 to 63 letters, digits, '.', '_' or '-'. */

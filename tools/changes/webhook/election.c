@@ -1,4 +1,4 @@
-/* The sender is the holder of the named lock WEBHOOK_LOCK (tools/common/lock_claim.h). The lock's token is never set on a connection,
+/* The sender is the holder of the named lock WEBHOOK_LOCK (ext/sql/lock_claim.h). The lock's token is never set on a connection,
  * so it fences no write.
  *
  * Four numbers travel with the rounds of raft/lease/lock_renewal.h. Every member keeps the highest value of each in memory:

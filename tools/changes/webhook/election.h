@@ -2,9 +2,10 @@
 #ifndef DUST_TOOLS_CHANGES_WEBHOOK_ELECTION_H
 #define DUST_TOOLS_CHANGES_WEBHOOK_ELECTION_H
 
+#include "ext/sql/lock_claim.h"
 #include "tools/changes/feed/state.h"
 #include "tools/changes/format/cursor.h"
-#include "tools/common/lock_claim.h"
+#include "tools/common/member_file.h"
 
 #define ELECTION_LOOK_MS 100u
 

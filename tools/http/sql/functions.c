@@ -30,6 +30,10 @@ const char *function_refusal(const char *name, size_t size, bool may_write)
         sql_word_is(name, size, harmless) || (may_write && sql_word_is(name, size, "dust_outcome"))) {
         return NULL;
     }
+    if (sql_word_is(name, size, "dust_lock dust_unlock")) {
+        return "SQL over HTTP cannot take a named lock, because a request has no connection of its own. Use a program "
+               "that loads dust, or `dust run --lock`";
+    }
     return "SQL over HTTP cannot administer the cluster or name files. Use the `dust` command, or a route such as "
            "/remove or /db/backup";
 }

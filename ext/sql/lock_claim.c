@@ -1,4 +1,4 @@
-#include "tools/common/lock_claim.h"
+#include "ext/sql/lock_claim.h"
 
 #include <assert.h>
 #include <poll.h>
@@ -19,18 +19,18 @@
 /* Takes the write lock, and reads the table as it is then. */
 static int begin_change(struct lock_claim *h, struct err *e)
 {
-    int rv = member_api->begin(h->file.f, WRITE_LOCK_MS, e);
+    int rv = h->file.api->begin(h->file.f, WRITE_LOCK_MS, e);
 
-    return rv == DUST_OK ? member_api->read_locks(h->file.f, &h->seen, e) : rv;
+    return rv == DUST_OK ? h->file.api->read_locks(h->file.f, &h->seen, e) : rv;
 }
 
 /* Commits the table if `rv` is DUST_OK. Returns the outcome. */
 static int end_change(struct lock_claim *h, int rv, struct err *e)
 {
     if (rv == DUST_OK) {
-        rv = member_api->commit_locks(h->file.f, &h->seen.table, e);
+        rv = h->file.api->commit_locks(h->file.f, &h->seen.table, e);
     }
-    member_api->release(h->file.f);
+    h->file.api->release(h->file.f);
     return rv;
 }
 
@@ -49,7 +49,7 @@ static bool is_paused_elsewhere(const struct lock_claim *h, const struct lock_ro
 /* Decides whether this process may take the lock, whose row is NULL if it is free. */
 static bool may_take(const struct lock_claim *h, const struct lock_row *row)
 {
-    if (is_paused_elsewhere(h, row)) {
+    if (is_paused_elsewhere(h, row) || (h->is_for_connection && row != NULL && row->state == LOCK_PAUSED)) {
         return false;
     }
 
@@ -60,7 +60,7 @@ static bool may_take(const struct lock_claim *h, const struct lock_row *row)
 
     /* Otherwise it has to be reserved for this member, or left from this process's own last run and not promised to
      * another. */
-    return row->state == LOCK_RESERVED ? h->waits && row->next == h->seen.member
+    return row->state == LOCK_RESERVED ? h->waits && !h->is_for_connection && row->next == h->seen.member
                                        : row->token == h->former && row->state != LOCK_ACCEPTED;
 }
 
@@ -94,7 +94,7 @@ static int watch_holder(struct lock_claim *h, const struct lock_row *row)
 
     /* A holder that is heard is probed only now and then. */
     if (!h->waits || h->silence_ms >= SUSPECT_MS || now - before >= PROBE_MS) {
-        h->silence_ms = member_api->probe(h->file.f, row->token);
+        h->silence_ms = h->file.api->probe(h->file.f, row->token);
         h->probed_ms = now;
     }
 
@@ -107,7 +107,7 @@ static int watch_holder(struct lock_claim *h, const struct lock_row *row)
 static bool await_first_renewal(struct lock_claim *h, uint64_t granted_ms)
 {
     for (int pause_ms = FIRST_RENEWAL_MS;; pause_ms += pause_ms < CLAIM_LOOK_MS ? pause_ms : 0) {
-        h->confirmed_ms = member_api->renew(h->file.f, h->token);
+        h->confirmed_ms = h->file.api->renew(h->file.f, h->token);
         if (clock_boot_ms() - granted_ms >= lock_stop_after_ms(h->lease_ms)) {
             return false;
         }
@@ -115,6 +115,19 @@ static bool await_first_renewal(struct lock_claim *h, uint64_t granted_ms)
             return true;
         }
         poll(NULL, 0, pause_ms);
+    }
+}
+
+/* Removes one lock of a connection that has died. A name that is never used again would keep its row for ever. */
+static void remove_abandoned(struct lock_claim *h)
+{
+    for (unsigned i = 0; i < h->seen.table.n; i++) {
+        struct lock_row *row = &h->seen.table.rows[i];
+
+        if (lock_is_of_connection(row) && h->file.api->probe(h->file.f, row->token) >= row->lease_ms) {
+            lock_table_remove(&h->seen.table, row);
+            return;
+        }
     }
 }
 
@@ -129,6 +142,9 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
     if (h->lease_ms < LEASE_MIN_MS) {
         h->lease_ms = LEASE_MIN_MS;
     }
+    if (row == NULL && h->seen.table.n == LOCKS_MAX) {
+        remove_abandoned(h);
+    }
     if (row == NULL) {
         row = lock_table_add(&h->seen.table, h->name);
     }
@@ -139,7 +155,7 @@ static int take(struct lock_claim *h, struct lock_row *row, struct err *e)
         row->token = token;
         row->since_us = wall_clock_us();
         row->lease_ms = h->lease_ms;
-        row->next = 0;
+        row->next = h->is_for_connection ? row->member : 0;
         h->is_paused = row->state == LOCK_PAUSED;
         row->state = h->is_paused ? LOCK_PAUSED : LOCK_HELD;
     }
@@ -167,7 +183,7 @@ static int queue_and_begin_change(struct lock_claim *h, struct err *e)
     while (rv == DUST_BUSY && clock_ms() < until && h->keeps_waiting(h->ctx)) {
         uint64_t asked_ms = clock_ms();
 
-        rv = member_api->queue(h->file.f, QUEUE_SLICE_MS, e);
+        rv = h->file.api->queue(h->file.f, QUEUE_SLICE_MS, e);
         poll(NULL, 0, clock_ms() == asked_ms ? 1 : 0);
     }
 
@@ -196,7 +212,7 @@ static int change(struct lock_claim *h, struct err *e)
         row->state = LOCK_ACCEPTED;
         rv = end_change(h, DUST_OK, e);
     } else {
-        member_api->release(h->file.f);
+        h->file.api->release(h->file.f);
     }
 
     /* To the caller, DUST_AGAIN means that the lock is held, so the member's own DUST_AGAIN becomes DUST_BUSY. */
@@ -229,7 +245,8 @@ static bool holds_back(struct lock_claim *h, const struct lock_row *row)
 int claim_try(struct lock_claim *h, struct err *e)
 {
     bool is_reluctant = h->reluctance_ms != 0 || clock_ms() < h->not_before_ms;
-    int rv = h->watched != 0 || is_reluctant ? member_api->read_locks(h->file.f, &h->seen, e) : DUST_OK;
+    bool is_first = h->watched == 0 && !h->is_for_connection; /* a connection's member is known to be current */
+    int rv = !is_first || is_reluctant ? h->file.api->read_locks(h->file.f, &h->seen, e) : DUST_OK;
     const struct lock_row *row = own_row(h);
 
     if (rv != DUST_OK) {
@@ -245,7 +262,7 @@ int claim_try(struct lock_claim *h, struct err *e)
     /* The write lock is taken only for the first attempt, or when there is something to change. So waiting does not
      * hold up writers. */
     h->free_since_ms = may_take(h, row) ? h->free_since_ms : 0;
-    return h->watched == 0 || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch_holder(h, row);
+    return is_first || may_take(h, row) || is_offered_here(h, row) ? change(h, e) : watch_holder(h, row);
 }
 
 /* ---- holding ---- */
@@ -253,13 +270,13 @@ int claim_try(struct lock_claim *h, struct err *e)
 /* Renews the lease, and looks in the table to see whether the lock has been lost or is to move. */
 enum claim_news claim_renew(struct lock_claim *h)
 {
-    uint64_t confirmed_ms = member_api->renew(h->file.f, h->token);
+    uint64_t confirmed_ms = h->file.api->renew(h->file.f, h->token);
     const struct lock_row *row;
     struct err e;
 
     /* A table that cannot be read proves nothing. The deadline ends the program if the renewals fail too. */
     h->confirmed_ms = confirmed_ms > h->confirmed_ms ? confirmed_ms : h->confirmed_ms;
-    if (member_api->read_locks(h->file.f, &h->seen, &e) != DUST_OK) {
+    if (h->file.api->read_locks(h->file.f, &h->seen, &e) != DUST_OK) {
         return CLAIM_KEPT;
     }
     row = own_row(h);
@@ -285,8 +302,9 @@ bool claim_release(struct lock_claim *h)
 
     /* Nothing changes if the lock is no longer this process's, or is paused. */
     h->token = 0;
+    h->was_taken_away = rv == DUST_OK && (row == NULL || row->token != h->former);
     if (row == NULL || row->token != h->former || row->state == LOCK_PAUSED) {
-        member_api->release(h->file.f);
+        h->file.api->release(h->file.f);
         return rv == DUST_OK;
     }
 
@@ -309,6 +327,8 @@ int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct
 
     if (rv == DUST_OK && row == NULL) {
         rv = err_set(e, DUST_NOTFOUND, "nobody holds the lock %s. SELECT * FROM dust_locks lists the locks", h->name);
+    } else if (rv == DUST_OK && lock_is_of_connection(row)) {
+        rv = err_set(e, DUST_EXISTS, "the lock %s was taken by dust_lock(), and stays with its connection", h->name);
     } else if (rv == DUST_OK && row->state == LOCK_PAUSED) {
         rv = err_set(e, DUST_EXISTS, "the program of the lock %s is paused. Run `dust resume` first", h->name);
     } else if (rv == DUST_OK && lock_is_moving(row)) {
@@ -387,7 +407,7 @@ int claim_pause_here(struct lock_claim *h, struct err *e)
         return end_change(h, pause_row(h, e), e);
     }
     if (lock_is_moving(row)) {
-        member_api->release(h->file.f);
+        h->file.api->release(h->file.f);
     } else {
         row->state = LOCK_ACCEPTED;
         row->next = 0;

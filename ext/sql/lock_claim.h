@@ -1,4 +1,4 @@
-/* lock_claim - one process's claim on a named lock.
+/* lock_claim - one process's or one connection's claim on a named lock. The command and the library each have a copy.
  *
  * Every change of the lock is a transaction, decided on the table as it is under the cluster's write lock.
  *
@@ -17,13 +17,14 @@
  *   - The outcome of taking the lock is unknown: it counts as not taken, and expires if it was.
  *   - Writers keep a long queue: each attempt to take the lock waits longer in it, up to half a minute.
  *   - It cannot be released: it expires, or this process takes it again once there is a majority.
+ *   - The table is full: a connection's lock whose lease has run out makes room.
  *   - The member to which it is to move has no waiting process: the holder is never told to stop.
  *
  * One thread at a time. Results are dust's codes. */
-#ifndef DUST_TOOLS_COMMON_LOCK_CLAIM_H
-#define DUST_TOOLS_COMMON_LOCK_CLAIM_H
+#ifndef DUST_EXT_SQL_LOCK_CLAIM_H
+#define DUST_EXT_SQL_LOCK_CLAIM_H
 
-#include "tools/common/member_file.h"
+#include "ext/sql/run_api.h"
 
 #define CLAIM_RENEW_MS 200
 #define CLAIM_LOOK_MS 50
@@ -39,6 +40,7 @@ struct lock_claim {
     struct member_file file;
     const char *name;
     bool waits, declines_offers;
+    bool is_for_connection; /* for dust_lock(), which takes no part in moves and pauses */
 
     /* Unless it is moved here on request, the lock is not taken before this time by clock_ms(), nor until it has been free for
      * so long. */
@@ -54,7 +56,8 @@ struct lock_claim {
     uint64_t former; /* a token of this machine whose program is known to have ended */
     uint64_t confirmed_ms;
     uint32_t lease_ms;
-    bool is_paused; /* when this holder last saw the lock */
+    bool is_paused;      /* when this holder last saw the lock */
+    bool was_taken_away; /* claim_release has found that */
 
     uint64_t watched;                           /* the token of another holder, */
     uint64_t watched_ms, probed_ms, silence_ms; /* since when, and what is known of its silence */
