@@ -133,6 +133,12 @@ static bool tries_again(const struct lock_keeper *k, int rv, unsigned n_looks)
     return has_time && is_temporary(rv);
 }
 
+/* The keeper's file has the token of the program's lock, if there is one (vfs/file/fencing.h). */
+static bool waits_for_own_program(const struct lock_keeper *k)
+{
+    return k->claim.watched != 0 && k->claim.watched == k->claim.file.f->token;
+}
+
 /* Returns as claim_try. */
 static int wait_for_lock(struct lock_keeper *k, struct err *e)
 {
@@ -148,6 +154,9 @@ static int wait_for_lock(struct lock_keeper *k, struct err *e)
         }
         if (is_current) {
             rv = claim_try(&k->claim, e);
+        }
+        if (waits_for_own_program(k)) {
+            rv = err_set(e, DUST_MISUSE, "`dust run` holds it for this very program. Use another name, or drop --lock");
         }
         n_looks++;
     } while (tries_again(k, rv, n_looks) && pause_for(k, n_looks < LOOKS_MIN ? FIRST_LOOKS_MS : CLAIM_LOOK_MS));

@@ -4,7 +4,7 @@ import os
 import pytest
 
 import tool
-from cluster import wait_until
+from cluster import SHELL, wait_until
 from directories import directories
 
 LONG_MS = 120000
@@ -233,3 +233,9 @@ def test_the_command_knows_that_it_is_no_programs(box, member):
     assert "stays with its connection" in tool.run("transfer", member.path, str(member.id()), "--lock", "job", code=1)
     tool.run("run", "--db", member.path, "--lock", "job", "--no-wait", "--", "touch", box.path("ran"), code=None)
     assert not os.path.exists(box.path("ran"))
+
+
+def test_a_program_does_not_wait_for_the_lock_of_its_own_dust_run(member):
+    assert "for this very program" in tool.run(
+        "run", "--db", member.path, "--lock", "job", "--", SHELL, member.path, "PRAGMA dust_admin = 1",
+        f"SELECT dust_lock('job', {LONG_MS})", code=None)

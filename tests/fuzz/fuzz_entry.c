@@ -94,6 +94,8 @@ static void check_records(const struct entry *entry)
     check(n != 0 || entry->first_pgno == 0);
 }
 
+static const uint64_t more_tokens[CONNECTION_LOCKS_MAX] = {1, 2, 3, 4, 5, 6, 7, 8};
+
 static void check_entry(const struct entry *x, const struct part *p)
 {
     const uint8_t *end = p->data + p->len - 8;
@@ -116,6 +118,7 @@ static void check_peek(const struct part *p, const struct entry *x)
     check(entry_peek(p->data, p->len, &y));
     check(y.page_size == x->page_size && y.n_pages_after == x->n_pages_after && y.sql_len == x->sql_len);
     check(y.time_us == x->time_us && y.token == x->token && y.locks_len == x->locks_len);
+    check(y.more.n == x->more.n && memcmp(y.more.tokens, x->more.tokens, y.more.n * sizeof y.token) == 0);
 }
 
 static int decode(const struct part *p, struct entry *x)
@@ -309,6 +312,8 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     meta.locks = meta.parent.b;
     meta.locks_len = meta.origin_seq / 2 % sizeof meta.parent.b;
     meta.token = meta.origin_seq / 32 % 2 * ~meta.origin;
+    meta.more_tokens = more_tokens;
+    meta.n_more_tokens = meta.token != 0 ? meta.origin_seq / 64 % (CONNECTION_LOCKS_MAX + 1) : 0;
     part_max = ENTRY_OVERHEAD + ENTRY_RECORD_OVERHEAD + p->size + sizeof sql + input_number(in, 2) % 4096;
     check(seal_begin(&s, &meta, part_max, NULL) == DUST_OK);
     for (uint32_t i = 0; i < p->n_new; i++) {
@@ -323,6 +328,10 @@ static struct sealed *seal(const struct pages *p, struct input *in)
     if (memchr(sql, '\0', meta.sql_len) == NULL) { /* as in all real SQL; otherwise it could pass for a trailer */
         check(first.sql_len == meta.sql_len && first.locks_len == meta.locks_len);
         check(first.token == meta.token && first.time_us == meta.time_us);
+        check(first.more.n == meta.n_more_tokens);
+        for (unsigned i = 0; i < first.more.n; i++) {
+            check(first.more.tokens[i] == more_tokens[first.more.n - 1 - i]);
+        }
     }
     return out;
 }

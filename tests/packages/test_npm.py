@@ -98,8 +98,13 @@ def test_types(project, tmp_path):
     (tmp_path / "typed.mts").write_text("""
         import Database from 'better-sqlite3';
         import { DatabaseSync } from 'node:sqlite';
-        import dust, { load, getLoadablePath } from 'sqlite-dust';
+        import dust, { load, getLoadablePath, withLock, LockTimeoutError } from 'sqlite-dust';
+        import 'sqlite-dust/register';
 
+        load(new Database('app.db'), { bind: '127.0.0.1:4002', join: ['127.0.0.1:4001'], keyfile: process.env.KEY });
+        const text: string = await withLock(new Database(':memory:'), 'job', async (token) => token.toFixed());
+        await withLock(new DatabaseSync(':memory:'), 'job', () => {}, { timeout: 0 })
+          .catch((error) => error instanceof LockTimeoutError && error.code);
         load(new Database(':memory:'));
         dust.load(new DatabaseSync(':memory:', { allowExtension: true }));
         const path: string = getLoadablePath();

@@ -67,6 +67,7 @@ def test_a_replicated_schema_does_not_change_the_cluster(box):
     a, b = box.cluster(2)
     before = a.sql("SELECT id, role, is_leader, http FROM dust_members")
     calls = ["dust_%s(%d)" % (name, b.id()) for name in ("remove", "promote", "demote", "transfer")] + [
+        "dust_lock('job', 0)", "dust_unlock('job')",
         "dust_leave()", "dust_checkpoint()", "dust_advertise_http('http://127.0.0.1:1')",
         "dust_outcome('%s')" % ("1" * 32), "dust_start('%s')" % address(),
         "dust_join('%s', '%s')" % (address(), address()), "dust_recover('%s', '%s')" % (a.path, box.path("new.db"))]

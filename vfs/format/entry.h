@@ -128,7 +128,7 @@ struct entry {
     const uint8_t *locks; /* as in entry_meta; only in part 0 */
     uint32_t locks_len;
     uint64_t token;                 /* likewise */
-    struct connection_tokens more;  /* likewise */
+    struct connection_tokens more;  /* likewise, in reverse order */
     bool is_rewrite;                /* likewise */
     uint32_t n_records;             /* in this part */
     uint32_t first_pgno, last_pgno; /* of this part; 0 if it has no records */

@@ -1,9 +1,14 @@
+import type { MemberOptions } from './options.js';
+
+export * from './lock.js';
+export type { MemberOptions };
+
 /** A `Database` of better-sqlite3, or a `DatabaseSync` of node:sqlite that was opened with `allowExtension: true`. */
 export interface Database {
   loadExtension(path: string): unknown;
 }
 
-export interface LoadOptions {
+export interface LoadOptions extends MemberOptions {
   /**
    * On a system other than Linux, such as macOS or Windows, leave the database as plain SQLite, without replication,
    * instead of throwing. It changes nothing on Linux.

@@ -1,18 +1,12 @@
 // dust for Node.js: loads the extension into a database of better-sqlite3 or node:sqlite.
 'use strict';
 
+const { LockTimeoutError, withLock } = require('./lock.js');
+const { loadWithParameters, readOptions } = require('./options.js');
 const { isOffLinux, usesMusl, packagedFile } = require('./system.js');
 
 function getLoadablePath() {
   return packagedFile(usesMusl() ? 'musl/libdust.so' : 'lib/libdust.so');
-}
-
-function isPlain(options) {
-  const { plainOffLinux = false, ...unknown } = options;
-  if (typeof options !== 'object' || typeof plainOffLinux !== 'boolean' || Object.keys(unknown).length > 0) {
-    throw new TypeError('load() has one option, which is true or false: load(db, { plainOffLinux: true })');
-  }
-  return plainOffLinux && isOffLinux();
 }
 
 function load(db, options) {
@@ -21,11 +15,12 @@ function load(db, options) {
       'one from better-sqlite3 or from node:sqlite');
   }
   // Array.prototype.forEach passes an index as the second argument.
-  if (isPlain(typeof options === 'number' ? {} : options ?? {})) {
+  const { plainOffLinux, parameters } = readOptions(typeof options === 'number' ? {} : options ?? {});
+  if (plainOffLinux && isOffLinux()) {
     return false;
   }
   try {
-    db.loadExtension(getLoadablePath());
+    loadWithParameters(db, parameters, getLoadablePath());
   } catch (error) {
     if (error.code === 'ERR_INVALID_STATE' && /extension loading/i.test(error.message)) {
       throw Object.assign(new Error('dust cannot be loaded, because this database does not allow extensions. ' +
@@ -38,3 +33,5 @@ function load(db, options) {
 
 exports.getLoadablePath = getLoadablePath;
 exports.load = load;
+exports.LockTimeoutError = LockTimeoutError;
+exports.withLock = withLock;

@@ -27,7 +27,7 @@ function build() {
 process.chdir(path.join(__dirname, '..', '..', '..'));
 const isBuilt = build();
 fs.mkdirSync(`${OUT}/bin`, { recursive: true });
-for (const name of ['index.js', 'index.d.ts', 'system.js']) {
+for (const name of fs.globSync(['*.js', '*.d.ts'], { cwd: __dirname, exclude: ['prepare.js'] })) {
   fs.copyFileSync(path.join(__dirname, name), `${OUT}/${name}`);
 }
 fs.writeFileSync(`${OUT}/builds.json`, JSON.stringify(isBuilt ? { [process.arch]: { folder: '.' } } : {}));

@@ -12,10 +12,12 @@ from ._arguments import DatabasePath, sqlite_arguments
 from ._errors import clear_open_errors
 from ._files import loadable_path, version
 from ._loading import ask_for_powers, load, load_into_process
+from ._lock import LockTimeoutError, async_lock, lock
 from ._plain import PlainConnection, plain_arguments
 from ._system import is_plain
 
 __all__ = ["PlainConnection", "__version__", "connect", "load", "loadable_path"]
+__all__ += ["LockTimeoutError", "async_lock", "lock"]
 __version__: str = version()
 
 

@@ -14,6 +14,7 @@ from .._plain import plain_arguments
 from .._system import OPTION, is_plain
 from .client import DatabaseClient
 from .creation import DatabaseCreation, is_test_database
+from .migration_lock import MigrationLock
 
 TRANSACTION_MODES = ("DEFERRED", "EXCLUSIVE", "IMMEDIATE")
 
@@ -21,6 +22,10 @@ TRANSACTION_MODES = ("DEFERRED", "EXCLUSIVE", "IMMEDIATE")
 class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
     client_class = DatabaseClient
     creation_class = DatabaseCreation
+
+    def __init__(self, *args: Any, **kwargs: Any) -> None:
+        super().__init__(*args, **kwargs)
+        self.migration_lock = MigrationLock(self)
 
     @property
     def is_plain(self) -> bool:
@@ -67,6 +72,12 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
 
     def _start_transaction_under_autocommit(self) -> None:
         self.cursor().execute(f"BEGIN {self.transaction_mode}")
+
+    def prepare_database(self) -> None:
+        """`migrate` calls this before it looks which migrations are applied."""
+        super().prepare_database()
+        if not is_test_database(self.settings_dict):
+            self.migration_lock.take()
 
     def start_member(self) -> None:
         """The member keeps running until the process exits. This needs no leader, and may run in an event loop."""
