@@ -10,7 +10,7 @@ from directories import directories
 LONG_MS = 120000
 
 
-def lock(program, name="job", ms=0, conn="main"):
+def lock(program, name="job", ms=LONG_MS, conn="main"):
     return program.one("SELECT dust_lock(?, ?)", name, ms, conn=conn, timeout=200)
 
 
@@ -44,10 +44,10 @@ def test_one_connection_in_the_cluster_holds_it(box):
     a.sql("CREATE TABLE t(x)")
     a.open(a.path, conn="second")
     client = client_of(box, b)
-    first = lock(a, ms=LONG_MS)
-    assert [lock(a, conn="second"), lock(b), lock(client), unlock(b)] == [None] * 4
+    first = lock(a)
+    assert [lock(a, ms=0, conn="second"), lock(b, ms=0), lock(client, ms=0), unlock(b)] == [None] * 4
     assert listed(c) == [("job", "connection", None)]
-    assert lock(b, "another", LONG_MS) > first
+    assert lock(b, "another") > first
 
     waiting = client.start("sql", conn="main", sql="SELECT dust_lock('job', ?)", params=[LONG_MS])
     a.sql("INSERT INTO t VALUES(1)")
@@ -58,7 +58,7 @@ def test_one_connection_in_the_cluster_holds_it(box):
     a.sql("INSERT INTO t VALUES(3)")  # it is fenced no longer
 
     client.close()
-    assert lock(c, ms=LONG_MS) > first
+    assert lock(c) > first
     assert c.sql("SELECT x FROM t") == [(1,), (2,), (3,)]
 
 
@@ -75,7 +75,7 @@ def test_it_is_renewed_while_the_program_does_nothing(box, member):
     assert lock(holder)
     assert lock(member, ms=5000) is None  # longer than the lease
     holder.kill9()
-    assert lock(member, ms=LONG_MS)
+    assert lock(member)
 
 
 @pytest.mark.parametrize("name", ["first.db", "added.db"])
@@ -88,7 +88,7 @@ def test_a_holder_that_lost_one_of_its_locks_commits_nothing(box, name):
     holder.sql("ATTACH ? AS other", site.file("attached.db"))
     holder.sql("INSERT INTO t VALUES('before')")
     holder.freeze()
-    assert lock(site, "job", LONG_MS)
+    assert lock(site, "job")
     holder.thaw()
 
     for table in "main.t", "other.t":
@@ -103,10 +103,10 @@ def test_a_holder_that_lost_one_of_its_locks_commits_nothing(box, name):
 def test_a_member_that_was_stalled_commits_nothing(box):
     a, b, c = box.cluster(3)
     a.sql("CREATE TABLE t(x)")
-    assert lock(a, ms=LONG_MS)
+    assert lock(a)
     a.script("BEGIN IMMEDIATE; INSERT INTO t VALUES('a')")
     a.freeze()
-    assert lock(b, ms=LONG_MS)
+    assert lock(b)
     a.thaw()
     a.error("COMMIT")
     a.py("conn.rollback()")
@@ -120,7 +120,7 @@ def test_a_client_keeps_it_when_it_becomes_the_host(box, member):
     assert lock(holder)
     member.kill9()
     holder.sql("INSERT INTO t VALUES(1)")
-    assert lock(client_of(box, member)) is None
+    assert lock(client_of(box, member), ms=0) is None
     assert unlock(holder) == 1
 
 
@@ -177,7 +177,7 @@ def test_a_forked_child_does_not_release_it(box, member):
             conn.close()
             os._exit(0)
         result = os.waitpid(pid, 0)[1]""") == 0
-    assert lock(member) is None
+    assert lock(member, ms=0) is None
     assert unlock(holder) == 1
 
 
@@ -186,11 +186,11 @@ def test_the_locks_of_dead_connections_make_room(box, member):
     for i in range(64):
         if i % 8 == 0:
             holder.open(member.path, conn=str(i // 8))
-        assert lock(holder, f"job-{i}", LONG_MS, conn=str(i // 8))
+        assert lock(holder, f"job-{i}", conn=str(i // 8))
     assert "has 8 locks" in holder.error("SELECT dust_lock('more', 0)", conn="0").text
     assert "64 named locks" in member.error("SELECT dust_lock('more', 0)").text
     holder.kill9()
-    assert lock(member, "more", LONG_MS)
+    assert lock(member, "more")
 
 
 def test_it_can_be_given_up_after_the_member_has_left(member):
@@ -206,7 +206,7 @@ def test_a_program_may_exit_while_it_holds_it(box, member):
     member.py("import ctypes; ctypes.pythonapi.Py_IncRef(ctypes.py_object(conn))")  # so it is never closed
     member.start("py", conn="main", code="import ctypes; ctypes.CDLL(None).exit(0)", arg=None)
     assert member.end() == 0
-    assert lock(client_of(box, member), ms=LONG_MS)
+    assert lock(client_of(box, member))
 
 
 def test_mistakes(box, member):
