@@ -2,8 +2,8 @@
 #ifndef DUST_RAFT_REPLICATION_PROPOSER_IMPL_H
 #define DUST_RAFT_REPLICATION_PROPOSER_IMPL_H
 
-#include "vfs/format/lock_table.h"
 #include "raft/replication/proposer.h"
+#include "vfs/format/lock_table.h"
 
 #define PROPOSED_MAX 256 /* how many proposed transactions a leader remembers; a power of two */
 

@@ -167,6 +167,8 @@ def test_an_interrupt_ends_the_wait(box, member):
     assert unlock(member) is None
 
 
+@pytest.mark.skipif("libtsan" in os.environ.get("DUST_PRELOAD", ""),
+                    reason="ThreadSanitizer allows no new thread in a forked child")
 def test_a_forked_child_does_not_release_it(box, member):
     holder = client_of(box, member)
     assert lock(holder)
