@@ -17,7 +17,7 @@ FUNCTIONS_FOR_ADMINS = {
     "dust_rename": "'none.db', 'x.db'", "dust_remove": "0", "dust_promote": "0", "dust_demote": "0",
     "dust_transfer": "0", "dust_advertise_http": "NULL", "dust_checkpoint": "", "dust_backup": "'none/copy.db'",
     "dust_recover": "'none.db', 'none/new.db'", "dust archive": "NULL", "dust_lock": "'no name', 0",
-    "dust_unlock": "'none'"}
+    "dust_unlock": "'none'", "dust_stopping": ""}
 INFORMING_TABLES = {
     "dust_members", "dust_status", "dust_metrics", "dust_histograms", "dust_databases", "dust_all_databases",
     "dust_archives", "dust_locks", "dust_health", "dust_programs", "dust_feeds", "dust_reports"}
