@@ -153,8 +153,9 @@ static bool move_some(struct sync *s, int64_t source)
 /* Drops one sealed pack that has no chunk left. Returns whether there was one. */
 static bool drop_empty_pack(struct sync *s)
 {
+    /* chunk.pack has no type, so SQLite can search its index only for a value without an affinity. The + makes it one. */
     int64_t id = sql_run(&s->store,
-        "SELECT id FROM pack WHERE is_sealed AND NOT EXISTS (SELECT 1 FROM chunk WHERE chunk.pack = pack.id)", "");
+        "SELECT id FROM pack WHERE is_sealed AND NOT EXISTS (SELECT 1 FROM chunk WHERE chunk.pack = +pack.id)", "");
     char path[PATH_MAX], name[PATH_MAX] = "";
     sqlite3_stmt *row;
 
