@@ -50,18 +50,51 @@ void objects_free(struct db_objects *all)
         free(o->content);
     }
     free(all->at);
+    free((void *)all->by_name);
     *all = (struct db_objects){.at = NULL};
 }
 
-/* Finds an object by its name. Triggers have a namespace of their own. */
+/* The order of `by_name`. Triggers have a namespace of their own. */
+static int compare_names(const void *left, const void *right)
+{
+    const struct db_object *a = *(struct db_object *const *)left, *b = *(struct db_object *const *)right;
+    int order = (a->kind == KIND_TRIGGER) - (b->kind == KIND_TRIGGER);
+
+    return order != 0 ? order : sqlite3_stricmp(a->name, b->name);
+}
+
+void objects_index(struct db_objects *all, struct db_object **room)
+{
+    all->by_name = room;
+    for (size_t i = 0; i < all->n; i++) {
+        room[i] = &all->at[i];
+    }
+    qsort((void *)room, all->n, sizeof *room, compare_names);
+}
+
+static int add_index(struct db_objects *all, struct err *e)
+{
+    struct db_object **room = (struct db_object **)calloc(all->n + 1, sizeof *room);
+
+    if (room == NULL) {
+        return out_of_memory(e);
+    }
+    objects_index(all, room);
+    return DUST_OK;
+}
+
 static struct db_object *find(const struct db_objects *all, const char *name, bool is_trigger)
 {
-    for (size_t i = 0; i < all->n; i++) {
-        if ((all->at[i].kind == KIND_TRIGGER) == is_trigger && sqlite3_stricmp(all->at[i].name, name) == 0) {
-            return &all->at[i];
-        }
+    const struct db_object wanted = {.kind = is_trigger ? KIND_TRIGGER : KIND_TABLE, .name = (char *)name};
+    const struct db_object *key = &wanted;
+    struct db_object *const *found;
+
+    if (all->by_name == NULL) {
+        return NULL;
     }
-    return NULL;
+    found = (struct db_object *const *)bsearch(
+        (const void *)&key, (const void *)all->by_name, all->n, sizeof *all->by_name, compare_names);
+    return found != NULL ? *found : NULL;
 }
 
 const struct db_object *objects_find(const struct db_objects *all, const char *name)
@@ -168,13 +201,13 @@ static int add_rows(sqlite3 *db, const char *sql, int (*add)(struct db_objects *
     return rv;
 }
 
-/* Makes a table a shadow table if a virtual table owns it. To write single rows of an unknown module's table could
+/* Makes the tables that this virtual table owns shadow tables. To write single rows of an unknown module's table could
  * break its index, so a table that may be one counts as one. */
-static void find_owner(const struct db_objects *all, struct db_object *o)
+static void find_shadows_of(struct db_objects *all, const struct db_object *v)
 {
-    for (size_t i = 0; i < all->n; i++) {
-        const struct db_object *v = &all->at[i];
-        enum table_role role = object_is_virtual(v) ? virtual_table_role(v->name, v->sql, o->name, o->sql) : ROLE_NONE;
+    for (struct db_object *o = all->at; o < all->at + all->n; o++) {
+        bool is_table = o->kind == KIND_TABLE || o->kind == KIND_SHADOW;
+        enum table_role role = is_table ? virtual_table_role(v->name, v->sql, o->name, o->sql) : ROLE_NONE;
 
         /* A certain owner replaces one that is only possible, but not the other way round. */
         if (role != ROLE_NONE && (role != ROLE_UNKNOWN || o->owner == NULL)) {
@@ -187,8 +220,8 @@ static void find_owner(const struct db_objects *all, struct db_object *o)
 static void find_shadows(struct db_objects *all)
 {
     for (size_t i = 0; i < all->n; i++) {
-        if (all->at[i].kind == KIND_TABLE) {
-            find_owner(all, &all->at[i]);
+        if (object_is_virtual(&all->at[i])) {
+            find_shadows_of(all, &all->at[i]);
         }
     }
 }
@@ -201,6 +234,9 @@ int objects_load(sqlite3 *db, struct db_objects *out, struct err *e)
                                  "FROM pragma_user_version, pragma_application_id, pragma_encoding";
     int rv = add_rows(db, objects, add_object, out, e);
 
+    if (rv == DUST_OK) {
+        rv = add_index(out, e);
+    }
     if (rv == DUST_OK && objects_find(out, "sqlite_sequence") != NULL) {
         rv = add_rows(db, "SELECT name, seq FROM main.sqlite_sequence", add_sequence, out, e);
     }

@@ -44,6 +44,7 @@ extern const char *const pragma_names[N_PRAGMAS];
 
 struct db_objects {
     struct db_object *at; /* in the order of sqlite_schema, without the indexes that belong to constraints */
+    struct db_object **by_name; /* the same, for a binary search */
     size_t n;
     int pragmas[N_PRAGMAS];
     int encoding; /* SQLITE_UTF8, SQLITE_UTF16LE or SQLITE_UTF16BE */
@@ -59,6 +60,9 @@ int sql_failure(sqlite3 *db, struct err *e);
 int objects_load(sqlite3 *db, struct db_objects *out, struct err *e);
 int objects_read(const char *path, struct db_objects *out, struct err *e);
 void objects_free(struct db_objects *all);
+
+/* Makes a list that was put together by hand searchable. `room` has a place for each object. */
+void objects_index(struct db_objects *all, struct db_object **room);
 
 /* A table, an index or a view, in any letter case. NULL: there is none. */
 const struct db_object *objects_find(const struct db_objects *all, const char *name);
