@@ -107,7 +107,7 @@ static void await_end(struct borrowing *b, struct program_end *end)
 {
     uint64_t kill_ms = 0;
 
-    while (!launcher_await_end(&b->launcher, LOOK_MS, end)) {
+    while (!launcher_await_end(&b->launcher, -1, LOOK_MS, end)) {
         struct loan_news news = {.is_recalled = false};
         enum loan_event event = lending_receive(b->socket, 0, &news);
 

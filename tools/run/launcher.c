@@ -485,11 +485,12 @@ void launcher_stop(const struct launcher *g)
     }
 }
 
-bool launcher_await_end(const struct launcher *g, int timeout_ms, struct program_end *out)
+bool launcher_await_end(const struct launcher *g, int other, int timeout_ms, struct program_end *out)
 {
+    struct pollfd fds[] = {{.fd = g->socket, .events = POLLIN}, {.fd = other, .events = POLLIN}};
     struct message m;
 
-    if (poll(&(struct pollfd){.fd = g->socket, .events = POLLIN}, 1, timeout_ms) <= 0) {
+    if (poll(fds, 2, timeout_ms) <= 0 || fds[0].revents == 0) {
         return false;
     }
     if (receive_message(g->socket, &m, NULL)) {

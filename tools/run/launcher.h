@@ -63,7 +63,8 @@ void launcher_pass_on(const struct launcher *g, int number);
 /* Ends the launcher, and the program if it is running. Waits for that, so that no zombie is left to process 1. */
 void launcher_stop(const struct launcher *g);
 
-/* Waits so long for the report. If the launcher has died, this kills every child. */
-bool launcher_await_end(const struct launcher *g, int timeout_ms, struct program_end *out);
+/* Waits so long for the report, or until the descriptor `other` is readable; that may be -1. If the launcher has died, this
+ * kills every child. */
+bool launcher_await_end(const struct launcher *g, int other, int timeout_ms, struct program_end *out);
 
 #endif

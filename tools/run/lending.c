@@ -38,6 +38,7 @@ static struct {
     int listener, lock;
     struct borrower borrowers[BORROWERS_MAX];
     unsigned n;
+    bool cannot_accept; /* as without a free descriptor. The listener then stays readable */
 } lender = {.listener = -1, .lock = -1};
 
 /* Calls bind or connect with the address of the lender's socket. Returns 0 or -1, as `call` does. */
@@ -153,6 +154,7 @@ static void accept_borrowers(void)
     while (lender.listener >= 0 && lender.n < BORROWERS_MAX) {
         int socket = accept4(lender.listener, NULL, NULL, SOCK_NONBLOCK | SOCK_CLOEXEC);
 
+        lender.cannot_accept = socket < 0 && errno != EAGAIN;
         if (socket < 0) {
             return;
         }
@@ -173,6 +175,11 @@ void lending_tell(struct loan_news news)
             b->has_token = b->has_token || news.token != 0;
         }
     }
+}
+
+int lending_listener(void)
+{
+    return lender.n < BORROWERS_MAX && !lender.cannot_accept ? lender.listener : -1;
 }
 
 bool lending_has_borrowers(void)

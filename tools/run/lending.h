@@ -38,6 +38,9 @@ int lending_open(const char *first, bool is_service);
 /* Accepts new borrowers, and tells all of a change. Call it several times a second. */
 void lending_tell(struct loan_news news);
 
+/* A descriptor that is readable while a borrower waits for lending_tell. It is -1 while none can be accepted. */
+int lending_listener(void);
+
 /* Is a command that was given the token still running? */
 bool lending_has_borrowers(void);
 

@@ -913,7 +913,7 @@ static bool run_program(struct loop *l, struct program_end *end)
         &l->record, run.view.first, l->claim.token, l->claim.name != NULL ? l->may_start_ms : run.began_ms);
     health_check_begin();
     report(l, l->supervision.state);
-    while (!launcher_await_end(l->settings.launcher, CLAIM_RENEW_MS, end)) {
+    while (!launcher_await_end(l->settings.launcher, lending_listener(), CLAIM_RENEW_MS, end)) {
         watch(l, &run);
     }
     signals_ended(end->status);
