@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <linux/seccomp.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -14,6 +15,12 @@
 #include "tools/view/filter.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/untrapped.h"
+
+#define EXTENSION_NAME "/libdust.so"
+#define IMAGES_KEPT 64U
+#define STATUS_BYTES 2048
+#define STAT_BYTES 768
+#define STAT_CODE_START 26 /* the number of that field in /proc/PID/stat */
 
 #define SMALLEST_PAGE 4096U
 #define USUAL_PATH_BYTES 256U
@@ -380,9 +387,78 @@ static bool has_mapped(const struct caller *c, const char *name)
     return is_mapped;
 }
 
+static void read_start(const struct caller *c, const char *name, char *out, size_t n)
+{
+    int fd = identity_open_proc(c->thread, name, O_RDONLY);
+
+    if (fd >= 0) {
+        (void)!read(fd, out, n);
+        close(fd);
+    }
+}
+
+/* What tells a process's set of libraries from any other. A new library changes their size, and an exec moves the code
+ * and the stack. */
+struct image {
+    unsigned long long process, library_kb, code_start, code_end, stack_start;
+};
+
+static bool read_image(const struct caller *c, struct image *out)
+{
+    char status[STATUS_BYTES] = "", stat[STAT_BYTES] = "";
+    const char *process, *libraries;
+    char *field;
+
+    read_start(c, "status", status, sizeof status - 1);
+    read_start(c, "stat", stat, sizeof stat - 1);
+    process = strstr(status, "\nTgid:");
+    libraries = strstr(status, "\nVmLib:");
+
+    /* The second field is the name, which can have spaces. */
+    field = strrchr(stat, ')');
+    for (int i = 2; field != NULL && i < STAT_CODE_START; i++) {
+        field = strchr(field + 1, ' ');
+    }
+    if (process == NULL || libraries == NULL || field == NULL) {
+        return false;
+    }
+    out->process = strtoull(strchr(process, ':') + 1, NULL, 10);
+    out->library_kb = strtoull(strchr(libraries, ':') + 1, NULL, 10);
+    out->code_start = strtoull(field, &field, 10);
+    out->code_end = strtoull(field, &field, 10);
+    out->stack_start = strtoull(field, NULL, 10);
+    return out->stack_start != 0; /* it is 0 for a process that may not be inspected */
+}
+
+/* Reading the list of mappings takes time in proportion to its length. So a process without the extension is not looked at
+ * again while its image stays the same. The image is read first, so that a library that comes in between changes it. */
 bool caller_has_extension(const struct caller *c)
 {
-    return has_mapped(c, "/libdust.so");
+    static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
+    static struct image without[IMAGES_KEPT];
+    struct image image;
+    bool is_known;
+
+    if (!read_image(c, &image)) {
+        return has_mapped(c, EXTENSION_NAME);
+    }
+    pthread_mutex_lock(&mutex);
+    is_known = memcmp(&without[image.process % IMAGES_KEPT], &image, sizeof image) == 0;
+    pthread_mutex_unlock(&mutex);
+    if (is_known) {
+        return false;
+    }
+    if (has_mapped(c, EXTENSION_NAME)) {
+        return true;
+    }
+
+    /* A list that could not be read says nothing about the next time. */
+    if (errno == ENODATA) {
+        pthread_mutex_lock(&mutex);
+        without[image.process % IMAGES_KEPT] = image;
+        pthread_mutex_unlock(&mutex);
+    }
+    return false;
 }
 
 bool caller_has_dust(const struct caller *c)
@@ -393,16 +469,6 @@ bool caller_has_dust(const struct caller *c)
 bool caller_has_retry_library(const struct caller *c)
 {
     return has_mapped(c, "libdust-retry") || has_mapped(c, "libdust-data");
-}
-
-static void read_start(const struct caller *c, const char *name, char *out, size_t n)
-{
-    int fd = identity_open_proc(c->thread, name, O_RDONLY);
-
-    if (fd >= 0) {
-        (void)!read(fd, out, n);
-        close(fd);
-    }
 }
 
 void caller_program_name(const struct caller *c, char out[NAME_MAX])
