@@ -172,9 +172,7 @@ void database_release(struct database *db)
     users_close(&db->users);
     barrier_close(&db->barrier);
     pagecache_deinit(&db->cache);
-    if (db->id != 0) {
-        applock_close_spares(db->path); /* a member may have thousands of these */
-    }
+    applock_close_spares();
 }
 
 void database_free(struct database *db)

@@ -123,17 +123,44 @@ void applock_close(struct applock *l)
     }
 }
 
-void applock_close_spares(const char *path)
+static bool has_foreign_lock(int fd)
 {
-    for (int fd = spare_for(path); fd >= 0; fd = spare_for(path)) {
-        struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
+    struct flock lock = {.l_type = F_WRLCK, .l_whence = SEEK_SET};
 
-        if (fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK) {
-            keep(fd);
-            return;
-        }
-        close(fd);
+    return fcntl(fd, F_OFD_GETLK, &lock) != 0 || lock.l_type != F_UNLCK;
+}
+
+/* Closes the descriptor unless anybody has a lock on its file. The lock on PENDING keeps another thread's connection from taking
+ * its first lock between the test and the close, and ends with the descriptor. */
+static bool close_unless_locked(int fd)
+{
+    const struct applock l = {.fd = fd};
+
+    if (has_foreign_lock(fd) || set(&l, F_WRLCK, PENDING, 1) != SQLITE_OK) {
+        return false;
     }
+    if (has_foreign_lock(fd)) {
+        set(&l, F_UNLCK, PENDING, 1);
+        return false;
+    }
+    close(fd);
+    return true;
+}
+
+void applock_close_spares(void)
+{
+    pthread_mutex_lock(&spares.mutex);
+    for (struct spare **at = &spares.first; *at != NULL;) {
+        struct spare *p = *at;
+
+        if (p->fd < 0 || close_unless_locked(p->fd)) {
+            *at = p->next;
+            free(p);
+        } else {
+            at = &p->next;
+        }
+    }
+    pthread_mutex_unlock(&spares.mutex);
 }
 
 void applock_forked(struct applock *l)

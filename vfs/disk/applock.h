@@ -22,8 +22,9 @@ bool applock_open(struct applock *l, const sqlite3_vfs *base, const char *path);
 /* Nothing is locked any more. The file itself stays open for the next one of that name. Harmless when called again. */
 void applock_close(struct applock *l);
 
-/* Closes the descriptors that applock_close has kept for this file, unless anybody has a lock on it. */
-void applock_close_spares(const char *path);
+/* Closes the descriptors that applock_close has kept, wherever their files are by now. One whose file anybody has a lock on
+ * stays until the next call. */
+void applock_close_spares(void);
 
 /* In a forked child: a lock is the parent's as long as nobody else has the descriptor. Each one, and what others have left. */
 void applock_forked(struct applock *l);

@@ -115,7 +115,7 @@ int unmark_former(sqlite3_vfs *base, const char *path, struct err *e)
     int rv = unmark(base, path, true, e);
 
     ownership_end_loan(loan);
-    applock_close_spares(path);
+    applock_close_spares();
     return rv;
 }
 
