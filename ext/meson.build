@@ -28,6 +28,7 @@ dustext_sources = files(
   'member/option_table.c',
   'member/options.c',
   'member/permission.c',
+  'member/reaper.c',
   'member/recover.c',
   'member/recover_several.c',
   'member/registry.c',
@@ -36,6 +37,7 @@ dustext_sources = files(
   'member/restoring.c',
   'member/resume.c',
   'member/stayed_plain.c',
+  'member/visit.c',
 
   'conn/admin.c',
   'conn/adopt.c',

@@ -259,7 +259,7 @@ if get_option('b_sanitize') == 'none'
     # sim/faults.c
     'raft_set_snapshot_threshold', 'raft_set_snapshot_trailing',
     # sim/alone.c
-    'service_start', 'attachment_open',
+    'service_start', 'attachment_open', 'database_is_abandoned', 'reaper_wake',
     # sim/history.c, which only looks on
     'store_stage', 'store_publish', 'store_agree', 'store_fold_begin', 'seal_begin', 'seal_finish',
     cowsql ? 'cowsql_barrier' : 'raft_barrier', 'node_start', 'storage_put',

@@ -105,6 +105,25 @@ int adopt_connection(struct conn *c, struct hosted *h, struct err *e)
     return rv;
 }
 
+int adopt_new_member(
+    struct conn *c, const char *path, const struct start_options *o, bool joins, struct hosted **out, struct err *e)
+{
+    int rv;
+
+    visit_begin();
+    rv = joins ? registry_join(c->lib, path, o, out, e) : registry_start(c->lib, path, o, out, e);
+    if (rv == DUST_OK && registry_pin(*out, NULL) != DUST_OK) {
+        rv = err_set(e, DUST_MOVED, "%s was deleted while it became a member: open it again", path);
+    }
+    visit_end();
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = adopt_connection(c, *out, e);
+    registry_unpin((*out)->db);
+    return rv;
+}
+
 /* Under --data, a file that is no database is not meant to be a member's, and the program gets SQLITE_NOTADB where
  * plain SQLite gives it: at its first read. The connection must not stay plain, because with a key, or once the file is
  * emptied, it could write to the file without dust. */

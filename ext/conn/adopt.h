@@ -13,6 +13,11 @@
  * statement, or has URI parameters that options_check_uri rejects. Also fails with the errors of file_adopt. */
 int adopt_connection(struct conn *c, struct hosted *h, struct err *e);
 
+/* Makes the connection's main database at `path` a member: it joins a cluster, or starts one. Then adopts
+ * the connection, which keeps *out pinned. */
+int adopt_new_member(
+    struct conn *c, const char *path, const struct start_options *o, bool joins, struct hosted **out, struct err *e);
+
 /* If the connection's main database is a member's and was opened without dust, starts that member (or connects to its
  * host process) and adopts the connection. The same if the URI or the environment asks for the database to become
  * a member (enroll.h). Does nothing for any other connection. */

@@ -28,7 +28,8 @@ bool start_over_possible(struct conn *c, struct hosted *h, bool join)
 int start_over(struct conn *c, const struct start_options *o, struct hosted **h, struct err *e)
 {
     struct dfile *f = lookup_file(c);
-    const char *path = (*h)->db->path;
+    struct database *old = f->db;
+    const char *path = old->path;
     int rv = begin_check_own(o, e);
 
     /* The options were checked first, so that a mistake in them leaves the old member as it is. */
@@ -46,8 +47,14 @@ int start_over(struct conn *c, const struct start_options *o, struct hosted **h,
     if (rv != DUST_OK) {
         return rv;
     }
-    /* As in a forked child: forget what the file holds in the old member, and bind it to the one at its path. */
-    (void)users_remove(&f->db->users, f->is_bystander);
+    /* Give back what the file holds in the old member. Then, as in a forked child, bind it to the one at its path. */
+    (void)users_remove(&old->users, f->is_bystander);
+    file_let_go(f);
     file_forked(f);
-    return file_rejoin(f, e);
+    rv = file_rejoin(f, e);
+    if (rv == DUST_OK) {
+        *h = f->db->owner;
+        registry_unpin(old);
+    }
+    return rv;
 }

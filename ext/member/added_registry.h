@@ -23,7 +23,14 @@ void added_registry_unpin(struct database *db);
 
 bool added_registry_is_open(const char *path, int len);
 
-/* The process is about to end: stops serving them, and taking them over. */
+/* Sets first->gone unless any process uses one of the member's added databases, and returns whether it has. From then on none
+ * can be pinned. */
+bool added_registry_close(struct hosted *first);
+
+/* Does any process use one of them? */
+bool added_registry_is_used(const struct hosted *first);
+
+/* The process is about to end, or the member is released: stops serving them, and taking them over. */
 void added_registry_stop(struct hosted *first);
 
 /* In a forked child: all of them are the parent's. */

@@ -28,9 +28,14 @@ static bool lacks_member_and_log(const char *path)
 
 static bool has_moved(const char *path)
 {
-    const struct hosted *h = registry_find_folder(path);
+    const struct hosted *h;
+    bool is_elsewhere;
 
-    return h != NULL && place_lost(&h->db->host_place, DATA_IN(h->db->dir, DATA_HOST));
+    visit_begin();
+    h = registry_find_folder(path);
+    is_elsewhere = h != NULL && place_lost(&h->db->host_place, DATA_IN(h->db->dir, DATA_HOST));
+    visit_end();
+    return is_elsewhere;
 }
 
 /* Works out a path's state from this process's members and from the files in the data directory, without reading the

@@ -239,12 +239,15 @@ static enum completion completion_of(const char *first)
 
 static bool visit_running(match_fn visit, void *ctx)
 {
-    for (struct hosted *h = registry_next(NULL); h != NULL; h = registry_next(h)) {
-        if (visit(ctx, h->db->path)) {
-            return true;
-        }
+    struct hosted *h;
+
+    visit_begin();
+    h = registry_next(NULL);
+    while (h != NULL && !visit(ctx, h->db->path)) {
+        h = registry_next(h);
     }
-    return false;
+    visit_end();
+    return h != NULL;
 }
 
 /* Asks owning_member_of_file, with the settings from the variables and the URI. */

@@ -741,7 +741,9 @@ int open_member(struct sqlite_lib *lib, const char *name, int flags, const struc
     op->begun_ms = clock_ms();
     rv = check_restriction(op, e);
     if (rv == DUST_OK && !is_feed_database(name)) {
+        visit_begin();
         rv = opening_run(op, e);
+        visit_end();
     }
     *out = rv == DUST_OK ? op->h : NULL;
     return rv;

@@ -57,10 +57,15 @@ static bool parent_is_denied(const char *path)
 /* Does any process host the member? */
 static bool is_running(const char *path, const char *dir)
 {
-    /* If this process has the host file open, opening and closing it again would release the lock. */
-    struct hosted *h = registry_find_folder(path);
+    struct hosted *h;
+    bool has_host;
 
-    return h != NULL ? atomic_load(&h->node) != NULL || hostlock_holder(&h->db->lock) != 0 : folder_in_use(dir);
+    /* If this process has the host file open, opening and closing it again would release the lock. */
+    visit_begin();
+    h = registry_find_folder(path);
+    has_host = h != NULL ? atomic_load(&h->node) != NULL || hostlock_holder(&h->db->lock) != 0 : folder_in_use(dir);
+    visit_end();
+    return has_host;
 }
 
 /* An added database has no host while it is asleep, and its file may lag then. */

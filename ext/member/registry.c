@@ -1,10 +1,27 @@
 /* Bringing members up and down. See registry.h.
  *
- * Four locks: `list` for a moment when an entry is added; `opening` for as long as it takes to bring a member up, so
- * that two threads that open the same path at once do not both try, and while the folder of one that has left is removed,
- * which a thread that opens the path meanwhile would take for a member's: the lock on it is this process's. `leaving` for as
- * long as one leaves, and while the process ends. `pinning` while a member without connections gets its first one, or is
- * released because its file was replaced.
+ *   listed ──it leaves its cluster──▶ gone ──┐
+ *      └─────────────────────────────────────┴──no connection, and deleted or replaced──▶ released ──▶ freed (visit.h)
+ *
+ * A member whose file was replaced is released by its next open. One whose file or folder was deleted is released before this
+ * process brings up another, which may need its port or its descriptors, or else by the reaper (reaper.h). A leave deletes the folder.
+ *
+ * Three locks, taken in this order. `leaving` for as long as one leaves, and while the process ends. `opening` for as long as it
+ * takes to bring a member up, so that two threads that open the same path at once do not both try, and while the folder of one that
+ * has left is removed, which a thread that opens the path meanwhile would take for a member's: the lock on it is this process's.
+ * `pinning` while a member without connections gets its first one, or is judged. A release holds the first two throughout.
+ *
+ * Invariants
+ *   - The list changes only under `opening`.
+ *   - A member is released only while this process has no connection to any of its databases. A deleted one also waits for those
+ *     of other processes, unless its path is opened again.
+ *   - A release writes nothing into a folder that has taken the place of the member's own.
+ *
+ * Failure cases
+ *   - An open has found the member that is being released: its pin fails, and it begins again.
+ *   - A client process attaches meanwhile: it sees the host process end, and finds that the files are gone.
+ *   - The process forks meanwhile: the child closes the member's sockets, or they are closed already.
+ *   - The process exits meanwhile: the exit waits for the release, and none begins afterwards.
  *
  * At the end of the process each member that leads hands over, and each is checkpointed, so that app.db is complete for
  * plain readers, and stopped. That is when all exit handlers of the program have run, for they may write yet: an exit handler
@@ -25,6 +42,7 @@
 #include "ext/member/in_effect.h"
 #include "ext/member/leave.h"
 #include "ext/member/option_table.h"
+#include "ext/member/reaper.h"
 #include "ext/member/resume.h"
 #include "ext/member/stayed_plain.h"
 #include "ext/util/folder.h"
@@ -50,18 +68,17 @@
 _Thread_local bool registry_in_function;
 
 static struct {
-    pthread_mutex_t list;
     pthread_mutex_t opening;
     pthread_mutex_t leaving;
     pthread_mutex_t pinning;
-    struct hosted *_Atomic first;  /* entries are put in front and never taken out: readers take no lock */
+    struct hosted *_Atomic first;  /* readers take no lock (visit.h) */
     struct hosted *_Atomic coming; /* the one that is being brought up; under `opening` */
     struct file_place copied;      /* the folder that dust_recover copies; under `opening` */
     const struct registry_hooks *hooks;
     bool at_fork, at_exit;
     bool ending;
-} registry = {.list = PTHREAD_MUTEX_INITIALIZER,
-    .opening = PTHREAD_MUTEX_INITIALIZER,
+    bool has_ended; /* the members have been stopped for the exit; under `leaving` */
+} registry = {.opening = PTHREAD_MUTEX_INITIALIZER,
     .leaving = PTHREAD_MUTEX_INITIALIZER,
     .pinning = PTHREAD_MUTEX_INITIALIZER};
 
@@ -93,6 +110,9 @@ static bool left_elsewhere(struct hosted *h)
         return false;
     }
     s = database_bound(h->db);
+    if (s == NULL) {
+        return true; /* it has just been released */
+    }
     left = store_state(s) == STORE_LEFT || is_over(h);
     if (store_state(s) == STORE_LEFT) {
         departure_note(h->db->path, false);
@@ -108,27 +128,60 @@ struct hosted *registry_find(const char *path, int len)
 {
     struct hosted *h;
 
+    visit_begin();
     for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
         if (!atomic_load_explicit(&h->gone, memory_order_relaxed) && strncmp(h->db->path, path, (size_t)len) == 0 &&
             h->db->path[len] == '\0' && !left_elsewhere(h)) {
             break;
         }
     }
+    visit_end();
     return h;
+}
+
+static bool is_abandoned(struct hosted *h)
+{
+    return database_is_abandoned(h->db);
+}
+
+/* Has it no connection in this process, and does `is_due` say that it is to be released? The caller holds `pinning`. */
+static bool may_release(struct hosted *h, bool (*is_due)(struct hosted *h))
+{
+    return !h->is_released && atomic_load(&h->db->n_files) == 0 && is_due(h) &&
+           !added_registry_is_used(h);
+}
+
+static bool awaits_release(struct hosted *h)
+{
+    bool awaits;
+
+    if (atomic_load(&h->db->n_files) != 0) {
+        return false;
+    }
+    pthread_mutex_lock(&registry.pinning);
+    awaits = may_release(h, is_abandoned);
+    pthread_mutex_unlock(&registry.pinning);
+    return awaits;
 }
 
 struct hosted *registry_next(struct hosted *h)
 {
-    for (h = h != NULL ? h->next : atomic_load(&registry.first); h != NULL && atomic_load(&h->gone); h = h->next) {
+    h = h != NULL ? atomic_load(&h->next) : atomic_load(&registry.first);
+    while (h != NULL && (awaits_release(h) || atomic_load(&h->gone))) {
+        h = h->next;
     }
     return h;
 }
 
 void registry_notice_leaves(void)
 {
-    for (struct hosted *h = registry_next(NULL); h != NULL; h = registry_next(h)) {
-        (void)left_elsewhere(h);
+    visit_begin();
+    for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        if (!atomic_load(&h->gone)) {
+            (void)left_elsewhere(h);
+        }
     }
+    visit_end();
 }
 
 struct hosted *registry_find_folder(const char *path)
@@ -136,11 +189,13 @@ struct hosted *registry_find_folder(const char *path)
     const char *name = DATA_FILE(path, DATA_HOST);
     struct hosted *h;
 
+    visit_begin();
     for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
         if (!atomic_load(&h->gone) && place_is(&h->db->host_place, name)) {
             break;
         }
     }
+    visit_end();
     return h;
 }
 
@@ -148,16 +203,13 @@ struct hosted *registry_of(const struct database *db)
 {
     struct hosted *h = db->owner;
 
-    if (h != NULL) { /* an added database, which the caller has pinned */
-        return atomic_load(&h->gone) || registry_of(db->first) == NULL ? NULL : h;
+    if (atomic_load(&h->gone)) {
+        return NULL;
     }
-
-    for (h = atomic_load(&registry.first); h != NULL; h = h->next) {
-        if (h->db == db && !atomic_load(&h->gone) && !left_elsewhere(h)) {
-            break;
-        }
+    if (db->first != NULL) {
+        return registry_of(db->first) != NULL ? h : NULL;
     }
-    return h;
+    return left_elsewhere(h) ? NULL : h;
 }
 
 bool registry_is_member_path(const char *path)
@@ -167,7 +219,9 @@ bool registry_is_member_path(const char *path)
 
 static void forget(struct hosted *h)
 {
-    if (!atomic_exchange(&h->gone, true)) {
+    atomic_store(&h->gone, true);
+    h->is_released = true;
+    if (!atomic_exchange(&h->is_closed, true)) {
         service_forked(h->service);
         applock_forked(&h->db->app_lock);
         users_forked(&h->db->users);
@@ -182,10 +236,11 @@ static void after_fork(void)
 {
     struct hosted *coming = atomic_exchange(&registry.coming, NULL);
 
-    pthread_mutex_init(&registry.list, NULL);
     pthread_mutex_init(&registry.opening, NULL);
     pthread_mutex_init(&registry.leaving, NULL);
     pthread_mutex_init(&registry.pinning, NULL);
+    visit_forked();
+    reaper_forked();
     link_forked();
     journals_forked();
     applock_forked_all();
@@ -201,9 +256,108 @@ static void after_fork(void)
     }
 }
 
+/* ---- releasing ---- */
+
+static void free_entry(void *entry)
+{
+    struct hosted *h = entry;
+
+    database_free(h->db);
+    free(h->keyfile);
+    free(h->join);
+    free(h);
+}
+
+/* Its own link stays, for a visit that has got so far. */
+static void retire(struct hosted *h)
+{
+    struct hosted *_Atomic *at = &registry.first;
+
+    while (atomic_load(at) != h) {
+        at = &atomic_load(at)->next;
+    }
+    atomic_store(at, atomic_load(&h->next));
+    h->retired = (struct retired){.free = free_entry, .entry = h};
+    visit_retire(&h->retired);
+}
+
+/* Ends the member's threads, and closes its descriptors. */
+static void stop(struct hosted *h)
+{
+    struct node *node;
+
+    added_registry_stop(h);
+    attachment_stop(h->db);
+    node = atomic_load(&h->node);
+    service_stop(h->service);
+    if (node != NULL) {
+        node_halt(node);
+    }
+
+    /* Its sockets are closed now. The rest is about to be freed, so a forked child must not look at it. */
+    atomic_store(&h->is_closed, true);
+    service_release(h->service);
+    node_stop(node);
+    atomic_store(&h->node, NULL);
+    service_free(atomic_exchange(&h->service, NULL));
+    attachment_release(h->db);
+    database_release(h->db);
+}
+
+/* Takes `leaving` and `opening`. It does not hold the first while it waits for a join, which would hold up the exit. */
+static void lock_for_release(void)
+{
+    pthread_mutex_lock(&registry.leaving);
+    while (pthread_mutex_trylock(&registry.opening) != 0) {
+        pthread_mutex_unlock(&registry.leaving);
+        pthread_mutex_lock(&registry.opening);
+        pthread_mutex_unlock(&registry.opening);
+        pthread_mutex_lock(&registry.leaving);
+    }
+}
+
+/* Releases the member if may_release still says so, and returns whether it has. During a visit. */
+static bool release(struct hosted *h, bool (*is_due)(struct hosted *h))
+{
+    bool releases;
+
+    lock_for_release(); /* closing the host lock would also drop that of a successor */
+    pthread_mutex_lock(&registry.pinning);
+    releases = !registry.has_ended && may_release(h, is_due) && added_registry_close(h);
+    h->is_released = h->is_released || releases;
+    pthread_mutex_unlock(&registry.pinning);
+    if (releases) {
+        stop(h);
+        retire(h);
+    }
+    pthread_mutex_unlock(&registry.opening);
+    pthread_mutex_unlock(&registry.leaving);
+    return releases;
+}
+
+/* Releases each member that has neither connections nor files. Returns whether any other has no connection here. */
+static bool release_abandoned(void)
+{
+    bool has_idle = false;
+
+    visit_begin();
+    for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
+        if (awaits_release(h)) {
+            (void)left_elsewhere(h); /* a leave has to be remembered beyond the entry (departure.h) */
+            (void)release(h, is_abandoned);
+        }
+        has_idle = has_idle || (!atomic_load(&h->is_closed) && atomic_load(&h->db->n_files) == 0);
+    }
+    visit_end();
+    return has_idle;
+}
+
+/* ---- bringing up ---- */
+
 static void begin_opening(void)
 {
     close_guard_start();
+    (void)release_abandoned();
     pthread_mutex_lock(&registry.opening);
     if (!registry.at_fork) { /* before there is anything that a child must not have */
         registry.at_fork = true;
@@ -220,6 +374,7 @@ int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, st
 
     start_options_init(&o);
     o.db = inherited->options;
+    visit_begin();
     for (struct hosted *parent = atomic_load(&registry.first); parent != NULL; parent = parent->next) {
         if (parent->db == first) {
             options_inherit(&o, &parent->options);
@@ -228,18 +383,20 @@ int registry_rejoin(struct sqlite_lib *lib, const struct database *inherited, st
     if (registry_is_member_path(first->path)) {
         rv = registry_resume(lib, first->path, &o, &h, e);
     }
-    if (rv == DUST_OK && h == NULL) {
+    if (rv == DUST_OK && (h == NULL || registry_pin(h, NULL) != DUST_OK)) {
         rv = err_set(e, DUST_CLOSED, "this database has left its cluster: close the connection and open it again");
     }
+    visit_end();
     if (rv == DUST_OK && first != inherited) {
-        rv = added_registry_open(h, inherited->path, false, &h, e);
+        struct hosted *member = h;
+
+        rv = added_registry_open(member, inherited->path, false, &h, e);
+        registry_unpin(member->db);
         if (rv == DUST_OK && (h->db->id != inherited->id || place_lost(&inherited->app_place, inherited->path))) {
             added_registry_unpin(h->db);
             rv = DUST_NOTFOUND;
         }
         rv = rv == DUST_NOTFOUND ? err_set(e, DUST_CLOSED, "%s", database_left_text(inherited)) : rv;
-    } else if (rv == DUST_OK) {
-        atomic_fetch_add(&h->db->n_files, 1);
     }
     if (rv == DUST_OK) {
         *db = h->db;
@@ -262,6 +419,7 @@ __attribute__((destructor)) static void at_exit(void)
         _exit(EXIT_FAILURE);
     }
     pthread_mutex_lock(&registry.leaving);
+    registry.has_ended = true;
     for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
         struct node *node;
         struct err e;
@@ -337,7 +495,8 @@ void registry_add(struct hosted *h, const char *address)
     assert(h->next == NULL);
     stayed_plain_settle();
     snprintf(h->address, sizeof h->address, "%s", address);
-    pthread_mutex_lock(&registry.list);
+    h->db->owner = h;
+    users_open(&h->db->users, h->db->dir);
     h->next = atomic_load(&registry.first);
     atomic_store(&registry.first, h);
     atomic_store(&registry.coming, NULL);
@@ -345,7 +504,6 @@ void registry_add(struct hosted *h, const char *address)
         registry.at_exit = true;
         atexit(note_exit);
     }
-    pthread_mutex_unlock(&registry.list);
 }
 
 static bool is_copied(const char *path)
@@ -424,34 +582,15 @@ bool registry_is_claimed(const char *path)
     return claimed;
 }
 
-/* Stop a member that has no connections, and close its files. The entry stays in the list, which is read without a lock. */
-static void release(struct hosted *h)
+/* Pins a member that has no connection, unless it is gone (DUST_AGAIN) or is to be released (DUST_REPLACED). */
+static int pin_idle(struct hosted *h, bool (*replaced)(struct hosted *h))
 {
-    pthread_mutex_lock(&registry.leaving);
-    pthread_mutex_lock(&registry.opening); /* closing the host lock would also drop that of a successor */
-    atomic_store(&h->gone, true);
-    attachment_stop(h->db);
-    service_release(h->service);
-    node_stop(atomic_exchange(&h->node, NULL));
-    database_release(h->db);
-    pthread_mutex_unlock(&registry.opening);
-    pthread_mutex_unlock(&registry.leaving);
-}
+    int rv = DUST_OK;
 
-int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
-{
-    int pins = atomic_load(&h->db->n_files), rv = DUST_OK;
-
-    while (pins > 0) {
-        if (atomic_compare_exchange_weak(&h->db->n_files, &pins, pins + 1)) {
-            return DUST_OK;
-        }
-    }
     pthread_mutex_lock(&registry.pinning);
     if (atomic_load(&h->gone)) {
         rv = DUST_AGAIN;
-    } else if (atomic_load(&h->db->n_files) == 0 && replaced(h)) {
-        release(h);
+    } else if (replaced != NULL && may_release(h, replaced)) {
         rv = DUST_REPLACED;
     } else {
         atomic_fetch_add(&h->db->n_files, 1);
@@ -460,13 +599,29 @@ int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
     return rv;
 }
 
+int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h))
+{
+    int pins = atomic_load(&h->db->n_files), rv;
+
+    while (pins > 0) {
+        if (atomic_compare_exchange_weak(&h->db->n_files, &pins, pins + 1)) {
+            return DUST_OK;
+        }
+    }
+    rv = pin_idle(h, replaced);
+    if (rv == DUST_REPLACED && !release(h, replaced)) {
+        return pin_idle(h, NULL); /* another thread was first, or it is in use after all */
+    }
+    return rv;
+}
+
 void registry_unpin(struct database *db)
 {
     assert(atomic_load(&db->n_files) > 0);
     if (db->id != 0) {
         added_registry_unpin(db);
-    } else {
-        atomic_fetch_sub(&db->n_files, 1);
+    } else if (atomic_fetch_sub(&db->n_files, 1) == 1) {
+        reaper_wake(release_abandoned);
     }
 }
 

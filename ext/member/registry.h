@@ -1,11 +1,14 @@
 /* registry - the members that this process hosts, or is attached to: one per database path, for as long as the process
- * lives or until it leaves its cluster. */
+ * lives, or until it has neither connections nor files.
+ *
+ * An entry that a function returns is valid during the caller's visit (visit.h), and while its database is pinned. */
 #ifndef DUST_EXT_REGISTRY_H
 #define DUST_EXT_REGISTRY_H
 
 #include <stdatomic.h>
 
 #include "ext/member/options.h"
+#include "ext/member/visit.h"
 #include "raft/node/node.h"
 #include "vfs/file/lib.h"
 #include "vfs/ipc/service.h"
@@ -14,7 +17,7 @@
 enum inherited { INHERITED_NOT, INHERITED_EMPTY, INHERITED_CONTENT };
 
 struct hosted {
-    struct hosted *next;
+    struct hosted *_Atomic next;
     struct hosted *first; /* of an added database (added_registry.h): its member; else NULL */
     struct database *db;
     struct node *_Atomic node;       /* NULL: another process hosts it (ARCHITECTURE.md, "Several processes") */
@@ -28,7 +31,10 @@ struct hosted {
     char *keyfile;                    /* their full path; NULL: none, or it is not known */
     char *join;                       /* as struct start_options has it, for when this process hosts it */
     _Atomic int inherited;            /* enum inherited; says too whether the file was empty */
-    _Atomic bool gone;                /* it has left its cluster; or this is a forked child, and it is its parent's */
+    _Atomic bool gone;                /* it has left its cluster, or is released; or this is a forked child, and it is its parent's */
+    bool is_released; /* its release has begun, or it is the parent's; under `pinning` */
+    _Atomic bool is_closed; /* a forked child has nothing to close of it */
+    struct retired retired;
     char address[ADDRESS_TEXT_MAX];
 };
 
@@ -62,7 +68,7 @@ static inline struct hosted *member_of(struct hosted *h)
 struct hosted *registry_find(const char *path, int len);
 struct hosted *registry_of(const struct database *db);
 
-/* The member after this one in this process, or the first for NULL. */
+/* The member after this one in this process, or the first for NULL. It skips one that only waits to be released. */
 struct hosted *registry_next(struct hosted *h);
 
 /* Looks whether other processes have taken members of this one out of their clusters (departure.h). */
@@ -84,7 +90,8 @@ int registry_resume(
 bool registry_is_claimed(const char *path);
 
 /* Keep the member from being released, for a connection that is about to use it. If it has no other connection in this
- * process and `replaced` says so, it is released instead: DUST_REPLACED. DUST_AGAIN: it is gone already. */
+ * process and `replaced` says so, it is released instead: DUST_REPLACED. DUST_AGAIN: it is gone already. `replaced` may be
+ * NULL. */
 int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h));
 void registry_unpin(struct database *db);
 

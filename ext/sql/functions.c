@@ -259,7 +259,7 @@ static void fn_start(struct args *a, struct hosted *h)
         return;
     }
     if (begin_check_own(&o, &e) != DUST_OK || unmarked(a, path, &e) != DUST_OK || make_ready(a, &e) != DUST_OK ||
-        registry_start(a->c->lib, path, &o, &h, &e) != DUST_OK || adopt_connection(a->c, h, &e) != DUST_OK) {
+        adopt_new_member(a->c, path, &o, false, &h, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }
@@ -284,8 +284,7 @@ static void fn_join(struct args *a, struct hosted *h)
     if (!idle(a)) {
         return;
     }
-    if (enroll_prepare_join(a->c, &o, &e) != DUST_OK || registry_join(a->c->lib, path, &o, &h, &e) != DUST_OK ||
-        adopt_connection(a->c, h, &e) != DUST_OK) {
+    if (enroll_prepare_join(a->c, &o, &e) != DUST_OK || adopt_new_member(a->c, path, &o, true, &h, &e) != DUST_OK) {
         fail(a, &e);
         return;
     }

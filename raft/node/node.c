@@ -38,6 +38,7 @@
 #include "raft/util/codes.h"
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/hand_out_mark.h"
 #include "vfs/util/thread.h"
@@ -503,6 +504,9 @@ void node_halt(struct node *n)
 {
     bool is_posted;
 
+    if (n->thread->halting) { /* it has left its cluster, and is freed now */
+        return;
+    }
     pthread_mutex_lock(&n->mutex);
     n->thread->halting = true;
     n->state = n->state == NODE_RUNNING ? NODE_STOPPING : n->state;
@@ -516,7 +520,9 @@ void node_halt(struct node *n)
     if (!is_posted) {
         shut_down(n);
     }
-    if (n->accepted) {
+
+    /* A directory that was put in its place is not this member's to write to. */
+    if (n->accepted && !place_lost(&n->db->host_place, DATA_IN(n->db->dir, DATA_HOST))) {
         rights_table_save(n);
     }
     folder_claims_release(n);

@@ -1,10 +1,25 @@
 /* Each machine of the simulation has one process, so that there is nobody to serve: no thread, no socket. What several
  * processes do to one another is tried with real ones (tests/attach). */
+#include "ext/member/reaper.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/service.h"
 
 int __wrap_service_start(struct service **out, struct database *db, const struct service_calls *calls, struct err *e);
 int __wrap_attachment_open(struct database *db, const struct takeover *t, uint32_t timeout_ms, struct err *e);
+bool __wrap_database_is_abandoned(struct database *db);
+void __wrap_reaper_wake(bool (*round)(void));
+
+/* All machines share one registry, in which the members of those that have crashed stay. None may release another's. */
+bool __wrap_database_is_abandoned(struct database *db)
+{
+    (void)db;
+    return false;
+}
+
+void __wrap_reaper_wake(bool (*round)(void))
+{
+    (void)round;
+}
 
 int __wrap_service_start(struct service **out, struct database *db, const struct service_calls *calls, struct err *e)
 {

@@ -162,10 +162,6 @@ void database_unhost(struct database *db)
 
 void database_release(struct database *db)
 {
-    if (db->attachment != NULL) {
-        db->close_attachment(db->attachment);
-        db->attachment = NULL;
-    }
     database_unhost(db);
     hostlock_close(&db->lock);
     applock_close(&db->app_lock);
@@ -179,6 +175,10 @@ void database_free(struct database *db)
 {
     if (db == NULL) {
         return;
+    }
+    if (db->attachment != NULL) {
+        db->close_attachment(db->attachment);
+        db->attachment = NULL;
     }
     database_release(db);
     turn_deinit(&db->turn);

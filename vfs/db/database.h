@@ -49,7 +49,7 @@ struct database {
     char *dir;              /* app.db-dust */
     struct database *first; /* the member's first database, which outlives this one; NULL: this is it */
     uint64_t id;            /* in the cluster; 0 for the first database */
-    void *owner;            /* of an added database: whoever has made this object */
+    void *owner;            /* whoever has made this object */
     uint32_t page_size;     /* of dust's pages (vfs/file/layout.c); set once: see database_set_page_size */
     struct database_options options;
     struct hostlock lock;
@@ -141,10 +141,15 @@ int database_in_place(struct database *db, struct err *e);
 /* The same check for app.db only. */
 int database_file_in_place(struct database *db, struct err *e);
 
+/* Has app.db or the data directory been deleted, while no process has a connection? A file that was only moved can come back,
+ * and does not count. Blocking; any thread, but not beside database_release. */
+bool database_is_abandoned(struct database *db);
+
 /* Host: as store_wait_agreed; and the replicator is told that it is waited for. */
 int database_wait_agreed(struct database *db, uint64_t seq, uint32_t timeout_ms);
 
-/* Close everything, but keep the object and its names for those who still point to it. No file may be open on it. */
+/* Close everything, but keep the object and its names for those who still point to it. No file may be open on it. Call
+ * attachment_release first. */
 void database_release(struct database *db);
 
 /* Close and free everything. No file may be open on it. NULL is fine. */

@@ -32,6 +32,15 @@ int database_file_in_place(struct database *db, struct err *e)
     return place_lost(&db->app_place, db->path) ? moved_error(db, db->path, "file", e) : DUST_OK;
 }
 
+bool database_is_abandoned(struct database *db)
+{
+    char name[PATH_SIZE + 16];
+    bool is_deleted = place_is_deleted(db->lock.fd, data_in(name, sizeof name, db->dir, DATA_HOST)) ||
+                      users_file_is_deleted(&db->users, db->path);
+
+    return is_deleted && users_are_none(&db->users);
+}
+
 int database_in_place(struct database *db, struct err *e)
 {
     char name[PATH_SIZE + 16];

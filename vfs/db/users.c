@@ -7,6 +7,7 @@
 #include "vfs/util/byte_lock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/place.h"
 #include "vfs/util/placeholder.h"
 
 #define PROGRAMS_FROM 1 /* the bytes of the directory that bystanders do not lock */
@@ -43,6 +44,40 @@ void users_init(struct users *u)
     pthread_mutex_init(&u->mutex, NULL);
 }
 
+static void open_directory(struct users *u, const char *dir)
+{
+    if (u->dir_fd < 0) {
+        u->dir_fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
+    }
+}
+
+void users_open(struct users *u, const char *dir)
+{
+    pthread_mutex_lock(&u->mutex);
+    open_directory(u, dir);
+    pthread_mutex_unlock(&u->mutex);
+}
+
+bool users_are_none(struct users *u)
+{
+    bool are_none;
+
+    pthread_mutex_lock(&u->mutex);
+    are_none = u->connections == 0 && !is_locked(u->dir_fd, 0);
+    pthread_mutex_unlock(&u->mutex);
+    return are_none;
+}
+
+bool users_file_is_deleted(struct users *u, const char *path)
+{
+    bool is_deleted;
+
+    pthread_mutex_lock(&u->mutex);
+    is_deleted = place_is_deleted(u->file.fd, path);
+    pthread_mutex_unlock(&u->mutex);
+    return is_deleted;
+}
+
 void users_close(struct users *u)
 {
     fd_release(&u->dir_fd);
@@ -62,9 +97,7 @@ void users_add(struct users *u, const sqlite3_vfs *base, const char *path, const
 
     /* If the process has had no connection, or only bystanders, it now takes the locks in full. */
     if (u->connections++ == u->bystanders) {
-        if (u->dir_fd < 0) {
-            u->dir_fd = fd_high(open(dir, O_RDONLY | O_DIRECTORY | O_CLOEXEC));
-        }
+        open_directory(u, dir);
         if (u->file.fd < 0) {
             (void)applock_open(&u->file, base, placeholder_name(path, (char[DATA_PATH_SIZE]){0}));
         }

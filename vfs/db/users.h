@@ -32,11 +32,20 @@ struct users {
     pthread_mutex_t mutex;
     unsigned connections; /* in this process */
     unsigned bystanders;  /* among them */
-    int dir_fd;           /* -1 until the first connection */
+    int dir_fd;           /* -1 until users_open or the first connection */
     struct applock file;
 };
 
 void users_init(struct users *u);
+
+/* Opens the data directory ahead of the first connection, for users_are_none. */
+void users_open(struct users *u, const char *dir);
+
+/* Is it certain that no process has a connection? It also works once the data directory has been deleted. */
+bool users_are_none(struct users *u);
+
+/* Has the file been deleted that this process's connections had at this path? */
+bool users_file_is_deleted(struct users *u, const char *path);
 
 /* Close the descriptors. There must be no connection. Harmless when called again. */
 void users_close(struct users *u);

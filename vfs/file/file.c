@@ -464,6 +464,16 @@ static int f_unfetch(sqlite3_file *file, sqlite3_int64 offset, void *page)
 
 /* ---- life ---- */
 
+void file_let_go(struct dfile *f)
+{
+    remote_close(f);
+    txn_deinit(&f->txn);
+    sums_peek_free(f->peek);
+    f->peek = NULL;
+    stuck_sign_lower(&f->stuck_sign);
+    file_unbind(f);
+}
+
 /* Let go of everything but the file underneath. */
 static void release(sqlite3_file *file, struct dfile *f)
 {
@@ -482,11 +492,7 @@ static void release(sqlite3_file *file, struct dfile *f)
     if (users_remove(&f->db->users, f->is_bystander) && f->lib->host->last_closing != NULL) {
         f->lib->host->last_closing(f);
     }
-    remote_close(f);
-    txn_deinit(&f->txn);
-    sums_peek_free(f->peek);
-    stuck_sign_lower(&f->stuck_sign);
-    file_unbind(f);
+    file_let_go(f);
     sqltext_deinit(&f->sql);
     file->pMethods = f->adopted ? f->real_methods : NULL;
     f->lib->host->close(f->db);

@@ -227,6 +227,9 @@ void file_bind_now(struct dfile *f); /* none is; without the slot */
 /* Give up everything in the store, which must not be in use, and the store. */
 void file_unbind(struct dfile *f);
 
+/* Gives back the page store, and all else that an unlocked file has of its member. */
+void file_let_go(struct dfile *f);
+
 /* Have a place for slot[i], 0 or 1, in the page store. A SQLite code. */
 int file_take_slot(struct dfile *f, int i);
 

@@ -12,6 +12,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/wait_scope.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 #include "vfs/util/version_number.h"
 
@@ -438,15 +439,36 @@ void attachment_stop(struct database *db)
     }
 }
 
+static void disconnect(struct attachment *a)
+{
+    stop(a);
+    link_close(&a->primary);
+    fd_release(&a->wake[0]);
+    fd_release(&a->wake[1]);
+}
+
+void attachment_release(struct database *db)
+{
+    struct attachment *a = db->attachment;
+    struct store *bound;
+
+    if (a == NULL) {
+        return;
+    }
+    disconnect(a);
+    pthread_mutex_lock(&a->mutex);
+    bound = db->bound;
+    db->bound = NULL;
+    pthread_mutex_unlock(&a->mutex);
+    store_close(bound);
+}
+
 void attachment_close(struct attachment *a)
 {
     if (a == NULL) {
         return;
     }
-    stop(a);
-    link_close(&a->primary);
-    close(a->wake[0]);
-    close(a->wake[1]);
+    disconnect(a);
     pthread_cond_destroy(&a->changed);
     pthread_mutex_destroy(&a->mutex);
     free(a);
@@ -463,7 +485,7 @@ struct store *database_bound(struct database *db)
         return store_ref(db->bound);
     }
     pthread_mutex_lock(&a->mutex);
-    s = store_ref(db->bound);
+    s = db->bound != NULL ? store_ref(db->bound) : NULL;
     pthread_mutex_unlock(&a->mutex);
     return s;
 }

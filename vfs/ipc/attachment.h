@@ -40,7 +40,10 @@ void attachment_close(struct attachment *a);
  * hold up a checkpoint. The object stays. */
 void attachment_stop(struct database *db);
 
-/* The page store that a new snapshot is to be taken in; one reference, the caller's. */
+/* As attachment_stop, for a process that goes on: also closes its descriptors and its page store. No file may be open. */
+void attachment_release(struct database *db);
+
+/* The page store that a new snapshot is to be taken in; one reference, the caller's. NULL after attachment_release. */
 struct store *database_bound(struct database *db);
 
 /* Does this process host the member? */

@@ -166,7 +166,9 @@ void store_close(struct store *s)
     } else if (s->head != NULL) {
         struct file_place own;
 
-        atomic_store(&s->head->state, STORE_CLOSED);
+        if (store_state(s) != STORE_LEFT) { /* a client process may not have seen that yet */
+            atomic_store(&s->head->state, STORE_CLOSED);
+        }
         place_note_fd(&own, s->fd);
         if (!place_lost(&own, s->path)) { /* else the data directory is another member's by now */
             unlink(s->path); /* not emptied: others may have it mapped */

@@ -42,6 +42,20 @@ bool place_lost(const struct file_place *p, const char *path)
     return p->dev != (uint64_t)st.st_dev || p->ino != (uint64_t)st.st_ino;
 }
 
+bool place_is_deleted(int fd, const char *path)
+{
+    struct file_place opened;
+    struct stat st;
+
+    if (fd < 0 || fstat(fd, &st) != 0 || st.st_nlink != 0) {
+        return false;
+    }
+
+    /* Some file systems count no links at all. */
+    note(&opened, &st);
+    return place_lost(&opened, path);
+}
+
 bool place_is(const struct file_place *p, const char *path)
 {
     struct stat st;

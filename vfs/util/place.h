@@ -29,4 +29,7 @@ bool place_lost(const struct file_place *p, const char *path);
 /* Does this name lead to it? Not if that cannot be told. As place_lost. */
 bool place_is(const struct file_place *p, const char *path);
 
+/* Has this open file, which was at `path`, lost its last name? */
+bool place_is_deleted(int fd, const char *path);
+
 #endif
