@@ -33,6 +33,7 @@ SECOND_TIER = [
     "sim/node", "tests/changes/", "tests/clients/", "tests/deploy/", "tests/faults/", "tests/http/", "tests/nth/",
     "tests/tools/", "tests/archive/test_worst_days.py", "tests/cluster/test_databases_restart.py",
     "tests/cluster/test_large.py", "tests/run/test_own_load.py", "tests/run/test_remedies.py",
+    "tests/attach/test_freed_members.py::test_a_thousand_members",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
     "tests/cluster/test_instances.py::test_a_hundred_jobs_in_a_row",
     "tests/cluster/test_instances.py::test_sequences_of_deploys",
