@@ -404,6 +404,7 @@ static int found(struct sqlite_lib *lib, struct database *db, const struct start
     if (rv != DUST_OK) {
         goto fail;
     }
+    h->is_new = true;
     enlist(h, node);
     *out = h;
     return DUST_OK;

@@ -63,6 +63,7 @@
 #include "vfs/util/place.h"
 
 #define HAND_OVER_MS 500u
+#define FIRST_SNAPSHOT_MS 5000u
 #define SETTLE_MS 5000u /* for the last checkpoints of the added databases */
 
 _Thread_local bool registry_in_function;
@@ -631,6 +632,10 @@ void registry_last_closing(struct dfile *f)
     struct err e;
     int rv;
 
+    /* The program may delete the directory next, which fails if a file comes or goes in it meanwhile. */
+    if (h != NULL && atomic_exchange(&h->is_new, false)) {
+        node_await_first_snapshot(h->node, FIRST_SNAPSHOT_MS);
+    }
     if (h == NULL || !file_is_behind(f)) {
         return;
     }

@@ -34,6 +34,7 @@ struct hosted {
     _Atomic bool gone;                /* it has left its cluster, or is released; or this is a forked child, and it is its parent's */
     bool is_released; /* its release has begun, or it is the parent's; under `pinning` */
     _Atomic bool is_closed; /* a forked child has nothing to close of it */
+    _Atomic bool is_new; /* it has begun its cluster, and has had no last close yet */
     struct retired retired;
     char address[ADDRESS_TEXT_MAX];
 };

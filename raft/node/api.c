@@ -554,6 +554,30 @@ int node_outcome(
     return outcome_find(db->rep.ctx, id, after, timeout_ms, out, e);
 }
 
+static bool is_first_snapshot_coming(const struct node *n)
+{
+    if (!n->running || n->raft.configuration.n != 1 || inside_snapshot_index(&n->raft) != 0) {
+        return false;
+    }
+    return inside_taking_snapshot(&n->raft) || n->raft.last_applied < inside_last_index(&n->raft);
+}
+
+static void await_first_snapshot_run(struct node *n, struct job *job)
+{
+    struct call *call = (struct call *)job;
+
+    if (call_may_wait(n, call) && !n->stopping && is_first_snapshot_coming(n)) {
+        call_park(n, call);
+    } else {
+        call_answer(call, DUST_OK, NULL, 0, NULL);
+    }
+}
+
+void node_await_first_snapshot(struct node *n, uint32_t timeout_ms)
+{
+    (void)jobs_call(n, await_first_snapshot_run, 0, 0, timeout_ms, NULL, NULL);
+}
+
 int node_checkpoint(struct database *db, struct err *e)
 {
     uint64_t until = clock_ms() + CHECKPOINT_WAIT_MS;

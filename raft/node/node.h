@@ -107,4 +107,7 @@ int node_outcome(
 /* Bring app.db to the newest agreed version (see database_checkpoint); waits until that is safe in the log. */
 int node_checkpoint(struct database *db, struct err *e);
 
+/* Waits while the only member of a new cluster is taking its first snapshot, or is about to. */
+void node_await_first_snapshot(struct node *n, uint32_t timeout_ms);
+
 #endif

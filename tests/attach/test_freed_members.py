@@ -1,6 +1,7 @@
 """A member that has neither connections nor files is freed, and any other goes on running."""
 import os
 import shutil
+import subprocess
 import sys
 from pathlib import Path
 
@@ -109,6 +110,29 @@ def test_a_thousand_members(box):
     assert len(mappings(p.w)) < n_mappings + 100
     assert p.w.rss_kb() < rss_kb + 4000
     assert os.listdir(box.dir) == []
+
+
+# A disk that is slow to store a Raft snapshot.
+SLOW_SNAPSHOT = """
+#include <fcntl.h>
+#include <stdio.h>
+#include <string.h>
+#include <unistd.h>
+int rename(const char *from, const char *to) {
+    if (strstr(from, "/snapshot.new") != NULL) usleep(500000);
+    return renameat(AT_FDCWD, from, AT_FDCWD, to);
+}
+"""
+
+
+def test_the_first_snapshot_does_not_outlast_the_last_close(box):
+    """Its file would come and go while the program deletes the directory."""
+    library = box.path("slow.so")
+    subprocess.run(["cc", "-shared", "-fPIC", "-xc", "-o", library, "-"], input=SLOW_SNAPSHOT, text=True, check=True)
+    w = box.worker(env={"LD_PRELOAD": library})
+    create(w, box.path("a/app.db"))
+    w.close()
+    assert os.path.exists(box.path("a/app.db-dust/raft/snapshot"))
 
 
 def test_a_pattern_does_not_choose_a_deleted_member(box):
