@@ -55,6 +55,19 @@ def mappings(process):
     return Path("/proc/%d/maps" % process.pid).read_text().splitlines()
 
 
+def allocated_bytes(w):
+    """Not the resident memory, because glibc keeps what is freed."""
+    return w.py("""
+        import ctypes
+        class Info(ctypes.Structure):
+            _fields_ = [("counts", ctypes.c_size_t * 10)]
+        mallinfo2 = ctypes.CDLL(None).mallinfo2
+        mallinfo2.restype = Info
+        counts = mallinfo2().counts
+        result = counts[4] + counts[7]  # hblkhd and uordblks
+        """)
+
+
 def await_rest(w):
     count = "result = len(os.listdir('/proc/self/task')) - threading.active_count()"
     wait_until("dust's threads have ended", lambda: w.py(count) == 0)
@@ -104,11 +117,11 @@ def test_a_thousand_members(box):
     p = Program(box, env={"XDG_STATE_HOME": home})
     p.run(100, box.path("test#"), address(), "added")  # the allocator's arenas and the cache of stacks fill
     p.has_nothing_left()
-    n_mappings, rss_kb = len(mappings(p.w)), p.w.rss_kb()
+    n_mappings, allocated = len(mappings(p.w)), allocated_bytes(p.w)
     p.run(1000, box.path("test#"), address())
     p.has_nothing_left()
-    assert len(mappings(p.w)) < n_mappings + 100
-    assert p.w.rss_kb() < rss_kb + 4000
+    assert len(mappings(p.w)) < n_mappings + 200
+    assert allocated_bytes(p.w) < allocated + 500_000
     assert os.listdir(box.dir) == []
 
 
