@@ -105,7 +105,8 @@ def has_open(process, folder):
 @pytest.mark.sanitize
 @pytest.mark.parametrize("folder, port, how", [
     ("test#", "any", "delete"), ("test#", "fixed", "delete"), ("same", "fixed", "delete"), ("test#", "fixed", "added"),
-    ("same", "fixed", "added"), ("test#", "fixed", "leave"), ("test#", "fixed", "dust_start"), ("same", "fixed", "dust_start")])
+    ("same", "fixed", "added"), ("test#", "fixed", "leave"), ("test#", "fixed", "dust_start"),
+    ("same", "fixed", "dust_start")])
 def test_a_suite_with_a_member_for_each_test(box, folder, port, how):
     p = Program(box)
     p.run(5, box.path(folder), ANY_PORT if port == "any" else address(), how)
