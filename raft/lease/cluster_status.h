@@ -52,7 +52,7 @@ bool cluster_status_leader_changed(struct node *n);
 /* The status of the members, from the last status heartbeat. */
 const struct roster *cluster_status_roster(const struct node *n);
 
-/* Has this member no leader, or has the leader lately not heard from it or from a majority? For messages only. */
+/* Has this member no leader, or has the leader lately not heard from it or from a majority? Safety does not depend on it. */
 bool cluster_status_is_cut_off(const struct node *n);
 
 #endif

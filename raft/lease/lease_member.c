@@ -311,6 +311,14 @@ static void publish_holder(struct replica *r, raft_id id)
     lock_info_set_member(r->db->store, s != NULL ? id : 0, s != NULL ? node_address(r->node, s) : "");
 }
 
+static void publish_cut_off(struct replica *r)
+{
+    bool is_cut_off = cluster_status_is_cut_off(r->node);
+
+    lock_info_set_cut_off(r->db->store, is_cut_off);
+    turn_set_cut_off(&r->db->turn, is_cut_off);
+}
+
 /* Follows the leader's lease state: accepts a grant that names this member, or gives up one that no longer does. */
 void lease_member_update(struct replica *r, const struct lease_state *state)
 {
@@ -395,7 +403,7 @@ void lease_member_reset(struct replica *r)
 {
     lose(r);
     publish_holder(r, 0);
-    lock_info_set_cut_off(r->db->store, cluster_status_is_cut_off(r->node));
+    publish_cut_off(r);
 }
 
 void lease_member_poll(struct replica *r)
@@ -422,7 +430,7 @@ void lease_member_tick(struct replica *r)
     unsigned waiting;
     bool locked;
 
-    lock_info_set_cut_off(r->db->store, cluster_status_is_cut_off(r->node));
+    publish_cut_off(r);
     slow_writer_tick(r->db, m->revoked);
 
     /* An added database has no heartbeat to answer, so its request is repeated from here. */

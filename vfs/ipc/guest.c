@@ -145,7 +145,7 @@ static bool ask_turn(struct guest *g, const struct link_msg *m)
     }
     g->turn_leased = lease_ms != 0;
     g->turn_until_ms = now + wait_ms;
-    g->turn_gate_ms = now + TURN_GATE_GRACE_MS;
+    g->turn_asked_ms = now;
     g->ticket.told = told_of_turn;
     atomic_store(&g->turn_number, m->number);
     turn_ask(&g->s->db->turn, &g->ticket, lease_ms);
@@ -183,15 +183,14 @@ static void look_at_turn(struct guest *g, uint64_t now, uint64_t *next)
 {
     uint32_t number = atomic_load(&g->turn_number);
     uint64_t until = g->turn_until_ms;
-    unsigned waiting;
-    bool held;
 
     if (number == 0) {
         return;
     }
-    if (now >= until && until < g->turn_gate_ms) { /* not before: this runs for every waiter, at every message */
-        turn_state(&g->s->db->turn, &waiting, &held);
-        until = !turn_is_open(&g->s->db->turn) && !held ? g->turn_gate_ms : until;
+    if (now >= until) { /* not before: this runs for every waiter, at every message */
+        uint64_t grace_end_ms = turn_grace_end_ms(&g->s->db->turn, g->turn_asked_ms);
+
+        until = until < grace_end_ms ? grace_end_ms : until;
     }
     if (now >= until && now < g->turn_until_ms + RELEASE_GRACE_MS && may_be_released(g->s)) {
         until = now + 1;

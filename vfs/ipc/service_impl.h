@@ -56,7 +56,7 @@ struct guest {
     uint32_t turn_slot;
     bool turn_leased; /* the turn was asked for with a lease, and nothing has been written with it yet */
     _Atomic uint32_t turn_number; /* of the TURN that is not answered yet, else 0 */
-    uint64_t turn_until_ms, turn_gate_ms;
+    uint64_t turn_until_ms, turn_asked_ms;
 
     struct intake intake;
     bool awaiting; /* a LINK_AGREED */

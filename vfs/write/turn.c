@@ -215,9 +215,29 @@ static void take_away(struct turn *t)
     grant_next(t);
 }
 
+static uint64_t grace_end_ms(const struct turn *t, uint64_t asked_ms)
+{
+    bool was_cut_off = t->cut_off_ms != 0 && t->cut_off_ms < asked_ms;
+
+    if (t->open || t->holder != NULL) { /* a holder here is an ordinary conflict */
+        return 0;
+    }
+    return (was_cut_off ? t->cut_off_ms : asked_ms) + TURN_GATE_GRACE_MS;
+}
+
+uint64_t turn_grace_end_ms(struct turn *t, uint64_t asked_ms)
+{
+    uint64_t end_ms;
+
+    pthread_mutex_lock(&t->mutex);
+    end_ms = grace_end_ms(t, asked_ms);
+    unlock(t);
+    return end_ms;
+}
+
 static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t lease_ms, bool stay)
 {
-    uint64_t until = clock_ms() + timeout_ms, gate_until;
+    uint64_t until = clock_ms() + timeout_ms;
     bool tell = false;
     int rv = DUST_OK;
 
@@ -229,7 +249,6 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
     if (k->state != TICKET_WAITING) {
         enqueue(t, k);
     }
-    gate_until = k->asked_us / 1000 + TURN_GATE_GRACE_MS; /* from when it queued up, in whichever call */
     grant_next(t);
     if (timeout_ms == 0 && t->holder != k && expired(t)) { /* the loop below would give up first */
         take_away(t);
@@ -242,10 +261,11 @@ static int take(struct turn *t, struct ticket *k, uint32_t timeout_ms, uint32_t 
     }
     while (k->state == TICKET_WAITING) {
         uint64_t now = clock_ms(), limit = until, wake;
+        uint64_t gate_until = grace_end_ms(t, k->asked_us / 1000); /* from when it queued up, in whichever call */
         struct timespec when;
         uint32_t seen;
 
-        if (!stay && !t->open && t->holder == NULL && until < gate_until) { /* (a holder here is an ordinary conflict) */
+        if (!stay && until < gate_until) {
             limit = gate_until;
         }
         wake = limit;
@@ -443,6 +463,18 @@ void turn_shut(struct turn *t)
     unlock(t);
 }
 
+/* Nobody has to be woken: a waiter's grace period can only become longer by this, and it looks again before it gives up. */
+void turn_set_cut_off(struct turn *t, bool is_cut_off)
+{
+    pthread_mutex_lock(&t->mutex);
+    if (!is_cut_off) {
+        t->cut_off_ms = 0;
+    } else if (t->cut_off_ms == 0) {
+        t->cut_off_ms = clock_ms();
+    }
+    unlock(t);
+}
+
 bool turn_shut_if_idle(struct turn *t)
 {
     bool idle;
@@ -482,16 +514,6 @@ int turn_refuses(struct turn *t)
     code = t->refusing;
     unlock(t);
     return code;
-}
-
-bool turn_is_open(struct turn *t)
-{
-    bool open;
-
-    pthread_mutex_lock(&t->mutex);
-    open = t->open;
-    unlock(t);
-    return open;
 }
 
 void turn_seat(struct turn *t, const struct sleeper *who, unsigned n)
@@ -611,6 +633,7 @@ void turn_reopen(struct turn *t)
 {
     pthread_mutex_lock(&t->mutex);
     t->closing = t->open = false;
+    t->cut_off_ms = 0;
     t->refusing = DUST_OK;
     unlock(t);
 }

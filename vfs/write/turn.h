@@ -23,7 +23,8 @@
 
 /* While the gate is shut, a ticket waits at least this long from when it queued up, whatever its own time-out: that
  * another member has the turn, or that a leader is being elected, is not the kind of conflict that a program with no
- * busy timeout means to be told of at once. That somebody here holds it still is. */
+ * busy timeout means to be told of at once. That somebody here holds it still is. On a member that is cut off, the time counts from
+ * when that began, so only the first writers wait for an election that does not come. */
 #define TURN_GATE_GRACE_MS 5000u
 
 /* A member is busy if, as a rule, a writer asks for the turn within TURN_BUSY_US after a commit has ended. Each time one
@@ -61,6 +62,7 @@ struct turn {
     struct ticket *holder;
     bool open;
     bool closing;
+    uint64_t cut_off_ms; /* since when the member has been cut off; 0: it is not */
     int refusing; /* not 0: the code that everybody gets who asks */
     uint32_t timeout_ms; /* after which a holder loses it to one who waits */
     uint32_t lock_timeout_ms; /* … and one that is not idle, counted from when the first began to wait; 0: never */
@@ -130,6 +132,12 @@ bool turn_keep(struct turn *t, struct ticket *k);
 void turn_open(struct turn *t);
 void turn_shut(struct turn *t);
 
+/* The replicator's side: has the member lost touch with the leader or with a majority? */
+void turn_set_cut_off(struct turn *t, bool is_cut_off);
+
+/* Until when a ticket that queued up at `asked_ms` waits at least, as things are now. 0: only its own timeout counts. */
+uint64_t turn_grace_end_ms(struct turn *t, uint64_t asked_ms);
+
 /* Shut the gate, but only if the turn is idle. True: it is shut. */
 bool turn_shut_if_idle(struct turn *t);
 
@@ -140,8 +148,6 @@ struct turn_use turn_watch(struct turn *t, enum turn_notify notify);
 
 /* Commits have ended. `eager`: one of their writers is known to come back at once (pace.h). Takes no lock. */
 void turn_answered(struct turn *t, bool eager, uint64_t now_us);
-
-bool turn_is_open(struct turn *t);
 
 /* Wake these writers, whose commits have ended, one by one as the turn comes free (lobby.h); at once if it is not to
  * be had. The caller owes turn_watch_lobby. */

@@ -141,7 +141,7 @@ static void test_a_shared_lease_leaves_right_behind_the_transaction(void **state
     submit();
     assert_int_equal(notified, 1);
     assert_false(holds_after(0));
-    assert_false(turn_is_open(&n->db->turn));
+    assert_false(n->db->turn.open);
     assert_int_equal(releases, 1);
 }
 

@@ -132,6 +132,28 @@ static void a_shut_gate_is_waited_for_once(void **state)
     assert_in_range(clock_ms() - begun, 10, TURN_GATE_GRACE_MS / 2);
 }
 
+static void a_member_that_is_cut_off_has_one_grace_period(void **state)
+{
+    uint64_t since_ms, later_ms;
+
+    (void)state;
+    turn_set_cut_off(&turn, true);
+    turn.cut_off_ms -= 10;
+    since_ms = turn.cut_off_ms;
+    later_ms = since_ms + 60000;
+    turn_set_cut_off(&turn, true); /* as at every tick */
+    assert_int_equal(turn_grace_end_ms(&turn, since_ms - 1), since_ms - 1 + TURN_GATE_GRACE_MS);
+    assert_int_equal(turn_grace_end_ms(&turn, later_ms), since_ms + TURN_GATE_GRACE_MS);
+
+    turn_set_cut_off(&turn, false);
+    assert_int_equal(turn_grace_end_ms(&turn, later_ms), later_ms + TURN_GATE_GRACE_MS);
+
+    turn_set_cut_off(&turn, true);
+    turn_close(&turn);
+    turn_reopen(&turn); /* the member starts again */
+    assert_int_equal(turn_grace_end_ms(&turn, later_ms), later_ms + TURN_GATE_GRACE_MS);
+}
+
 static void a_lease_runs_out_only_for_others(void **state)
 {
     struct ticket a, b;
@@ -207,6 +229,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(first_come_first_served, set_up, tear_down),
         cmocka_unit_test_setup_teardown(time_out_gives_up_the_place, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_shut_gate_is_waited_for_once, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(a_member_that_is_cut_off_has_one_grace_period, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_lease_runs_out_only_for_others, set_up, tear_down),
         cmocka_unit_test_setup_teardown(a_holder_keeps_it_across_a_recall, set_up, tear_down),
         cmocka_unit_test_setup_teardown(who_has_waited_through_a_refusal_gets_it, set_up, tear_down),
