@@ -49,6 +49,7 @@ dustext_sources = files(
   'conn/checkpoint_pragma.c',
   'conn/conn.c',
   'conn/enroll.c',
+  'conn/last_failure.c',
   'conn/lookup.c',
   'conn/lost_transaction.c',
   'conn/program_trace.c',
@@ -61,6 +62,7 @@ dustext_sources = files(
 
   'sql/archive_api.c',
   'sql/archive_host.c',
+  'sql/attempt_functions.c',
   'sql/backup.c',
   'sql/call.c',
   'sql/database_host.c',

@@ -116,6 +116,7 @@ dustvfs_sources = files(
   'file/other_members.c',
   'file/page.c',
   'file/pragma.c',
+  'file/reservation.c',
   'file/private_cache.c',
   'file/remote.c',
   'file/remote_commit.c',

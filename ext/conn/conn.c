@@ -23,6 +23,7 @@
 #include "ext/conn/attached.h"
 #include "ext/conn/auto_mode.h"
 #include "ext/conn/checkpoint_pragma.h"
+#include "ext/conn/last_failure.h"
 #include "ext/conn/lost_transaction.h"
 #include "ext/conn/program_trace.h"
 #include "ext/conn/queries.h"
@@ -496,6 +497,7 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
     case SQLITE_TRACE_STMT:
         if (!c->inside && x != NULL && !is_inner(c, p, x)) {
             admin_statement(c, p, x);
+            last_failure_note_statement(c, x);
         }
         on_statement(c, p, x);
         if (!c->inside && c->files != NULL && x != NULL && !is_inner(c, p, x)) {

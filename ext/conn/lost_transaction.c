@@ -3,6 +3,7 @@
 #include <sqlite3ext.h>
 #include <string.h>
 
+#include "ext/conn/last_failure.h"
 #include "ext/member/opener.h"
 #include "ext/util/target.h"
 #include "vfs/file/shell_hint.h"
@@ -129,7 +130,7 @@ static void act_on_statement(struct conn *c, const char *sql)
             set_loss(c, LOSS_REPORTED);
         }
     } else {
-        c->has_gone_on = true;
+        c->has_gone_on = c->has_gone_on || !last_failure_is_question(sql);
         begin_stand_in(c);
     }
 }

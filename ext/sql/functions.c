@@ -19,6 +19,7 @@
 #include "ext/member/permission.h"
 #include "ext/member/recover.h"
 #include "ext/sql/archive_api.h"
+#include "ext/sql/attempt_functions.h"
 #include "ext/sql/backup.h"
 #include "ext/sql/call.h"
 #include "ext/sql/caller.h"
@@ -413,6 +414,18 @@ static void fn_unlock(struct args *a, struct hosted *h)
     }
 }
 
+static void fn_reserve(struct args *a, struct hosted *h)
+{
+    (void)h;
+    attempt_reserve(a->c, a->ctx, a->v[0]);
+}
+
+static void fn_failure(struct args *a, struct hosted *h)
+{
+    (void)h;
+    attempt_failure(a->c, a->ctx, a->v[0]);
+}
+
 /* SQL cannot make such a pointer, so for SQL the function does nothing. */
 static void fn_archive_api(struct args *a, struct hosted *h)
 {
@@ -437,6 +450,8 @@ static const struct function functions[] = {
     {"dust_join", 2, fn_join},
     {"dust_join", 3, fn_join},
     {"dust_backup", 1, fn_backup},
+    {"dust_reserve", 1, fn_reserve},
+    {"dust_failure", 1, fn_failure},
     {"dust_recover", 2, fn_recover},
     {"dust_recover", 3, fn_recover},
     {"dust_status", 0, fn_status},

@@ -13,7 +13,7 @@ enum { LOG_STATEMENTS = 8 }; /* a column of dust_log */
 bool powers_only_informs(const char *function)
 {
     static const char *const names[] = {"dust_version", "dust_id", "dust_role", "dust_leader", "dust_head",
-        "dust_index", "dust_status", "dust_wait", "dust connection"};
+        "dust_index", "dust_status", "dust_wait", "dust_failure", "dust connection"};
 
     return IS_AMONG(function, names);
 }

@@ -28,7 +28,7 @@ FUNCTIONS = [
     "* FROM dust_status", "* FROM dust_members", "* FROM dust_metrics", "* FROM dust_log", "* FROM dust_databases",
     "* FROM dust_archives", "dust_wait(1, 10)", "dust_outcome(dust_head())", "dust_checkpoint()",
     "dust_advertise_http('http://127.0.0.1:1')", "dust_transfer(dust_id())", "dust_lock('job', 10000)",
-    "dust_unlock('job')"]
+    "dust_unlock('job')", "dust_reserve(10), dust_reserve(NULL), dust_failure('database is locked')"]
 REFUSED = ["dust_remove(99)", "dust_promote(99)", "dust_demote(99)", "dust_drop('none.db')",
            "dust_rename('none.db', 'other.db')",
            "dust_start('127.0.0.1:0')",

@@ -10,14 +10,14 @@ from machines import Machine
 # Every function and table has to be in one of these. A function has arguments with which it would do no harm.
 INFORMING_FUNCTIONS = {
     "dust connection": "", "dust_version": "", "dust_id": "", "dust_role": "", "dust_leader": "", "dust_head": "",
-    "dust_index": "", "dust_status": "", "dust_wait": "1, 0"}
+    "dust_index": "", "dust_status": "", "dust_wait": "1, 0", "dust_failure": "''"}
 FUNCTIONS_FOR_WRITERS = {"dust_outcome": "'no id'"}
 FUNCTIONS_FOR_ADMINS = {
     "dust_start": "'nowhere'", "dust_join": "'nowhere', 'nowhere'", "dust_leave": "", "dust_drop": "'none.db'",
     "dust_rename": "'none.db', 'x.db'", "dust_remove": "0", "dust_promote": "0", "dust_demote": "0",
     "dust_transfer": "0", "dust_advertise_http": "NULL", "dust_checkpoint": "", "dust_backup": "'none/copy.db'",
     "dust_recover": "'none.db', 'none/new.db'", "dust archive": "NULL", "dust_lock": "'no name', 0",
-    "dust_unlock": "'none'", "dust_stopping": ""}
+    "dust_unlock": "'none'", "dust_stopping": "", "dust_reserve": "NULL"}
 INFORMING_TABLES = {
     "dust_members", "dust_status", "dust_metrics", "dust_histograms", "dust_databases", "dust_all_databases",
     "dust_archives", "dust_locks", "dust_health", "dust_programs", "dust_feeds", "dust_reports"}

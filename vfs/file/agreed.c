@@ -63,6 +63,9 @@ int file_refuse_to_show(struct dfile *f, int code)
                             "aborted. Roll back and retry"
                           : "the statement was interrupted: its rows are based on an earlier transaction that has "
                             "not committed yet. Roll back and retry");
+
+    /* If the program itself has interrupted the statement, that is the cause, and nothing is to be repeated. */
+    f->is_last_recent = f->forked || !interrupt_is_pending(f);
     return code;
 }
 

@@ -62,7 +62,8 @@ int file_fail(struct dfile *f, const struct err *e, bool committing)
 
     f->last = *e;
     f->last_us = clock_us();
-    f->has_failed = true;
+    f->has_failed = f->is_last_recent = true;
+    f->is_last_of_commit = committing || f->write_state == WRITE_COMMITTING;
     if (!f->forked && e->code != DUST_BUSY && e->code != DUST_STALE && e->code != DUST_VOID) {
         bool meets_drop = e->code == DUST_UNKNOWN && atomic_load(&f->db->left);
 
@@ -96,4 +97,5 @@ void file_set_unknown(struct dfile *f, const struct vid *id, uint64_t after)
     }
     f->unknown = id != NULL ? *id : (struct vid){{0}};
     f->unknown_after = after;
+    f->n_commits += id != NULL;
 }

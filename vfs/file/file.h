@@ -120,6 +120,7 @@ struct dfile {
     uint64_t kept_ms; /* when it was last prolonged, by clock_coarse_ms */
     bool has_place; /* … or its ticket may be in the queue, with nobody waiting on it */
     bool by_hook; /* … taken by the statement hook, before the snapshot */
+    bool is_reserved; /* … taken for a transaction that has not begun yet (reservation.h) */
     bool before_read; /* … taken before the transaction's first read, and kept until it ends (transactions=immediate) */
     bool in_vain; /* … not to be had by the hook for the statement under way, within its time */
     bool hooked;  /* the hook has told of a write, and so tells when one is over */
@@ -152,6 +153,9 @@ struct dfile {
     struct sqltext sql; /* of the transaction so far */
     struct err last;   /* of the last failure */
     uint64_t last_us;  /* … when */
+    bool is_last_recent;    /* … no other statement has begun since (ext/conn/last_failure.h) */
+    bool is_last_of_commit; /* … it has ended a commit */
+    unsigned n_commits;     /* since dust_reserve, with those whose outcome was unknown */
     uint64_t hinted_ms; /* when this statement last lacked a majority, or 0 (shell_hint.h) */
     struct vid unknown; /* the last transaction whose outcome was unknown; none: there was none */
     uint64_t unknown_after;

@@ -294,7 +294,7 @@ void file_leave_queue(struct dfile *f)
 void file_pass_turn(struct dfile *f)
 {
     if (f->has_turn) {
-        f->has_turn = f->has_place = f->before_read = false;
+        f->has_turn = f->has_place = f->is_reserved = f->before_read = false;
         drop_turn(f);
     }
 }
@@ -660,6 +660,10 @@ int file_await_turn(struct dfile *f)
     int rv = file_rejoin(f, &e);
 
     f->hooked = true;
+    if (f->is_reserved && f->lock == SQLITE_LOCK_NONE) {
+        f->is_reserved = false;
+        f->by_hook = f->has_turn;
+    }
     file_at_work(f);
     if (rv != DUST_OK || f->has_turn || write_is_active(f->write_state)) {
         return DUST_OK; /* (the lock says why) */

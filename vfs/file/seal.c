@@ -378,6 +378,7 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
         return failed(f, rv, &id, after, &e);
     }
     write_state_move(f, WRITE_COMMITTED);
+    f->n_commits++;
     f->next_id = id;
     f->next_after = after;
     if (is_schema_change) {

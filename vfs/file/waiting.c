@@ -75,8 +75,7 @@ uint32_t waiting_for_held_up_ms(const struct dfile *f, uint64_t asked_ms)
 
 /* ---- the program's busy handler ---- */
 
-/* Waits for the write lock for up to `ms`, and keeps the file's place in the queue if it does not come. */
-static int poll_for_lock(struct dfile *f, uint32_t ms)
+int waiting_poll(struct dfile *f, uint32_t ms)
 {
     int rv = file_take_place(f, waiting_allowed_ms(f, ms), WAITING_LEASE_MS);
 
@@ -92,7 +91,7 @@ static int poll_for_lock(struct dfile *f, uint32_t ms)
 /* Waits for the write lock by calling the program's busy handler, until the lock comes or the handler gives up. */
 static int wait_in_handler(struct dfile *f)
 {
-    int rv = poll_for_lock(f, ANSWER_MS);
+    int rv = waiting_poll(f, ANSWER_MS);
 
     for (bool is_first = true; rv == DUST_BUSY; is_first = false) {
         uint64_t slept_ms = clock_ms();
@@ -107,7 +106,7 @@ static int wait_in_handler(struct dfile *f)
         /* A handler that sleeps for long would often leave the lock unused, so dust looks about as long as it has
          * slept. */
         slept_ms = clock_ms() - slept_ms;
-        rv = poll_for_lock(f, slept_ms < LOOK_MAX_MS ? (uint32_t)slept_ms : LOOK_MAX_MS);
+        rv = waiting_poll(f, slept_ms < LOOK_MAX_MS ? (uint32_t)slept_ms : LOOK_MAX_MS);
     }
     return rv;
 }
@@ -121,7 +120,7 @@ int waiting_without_timeout(struct dfile *f)
 
     /* dust cannot call this connection's handler. Look briefly, and leave the waiting to SQLite. */
     if (sqlite_would_wait && f->busy == NULL && f->waits) {
-        rv = poll_for_lock(f, ANSWER_MS);
+        rv = waiting_poll(f, ANSWER_MS);
         f->in_vain = rv == DUST_BUSY;
         return rv;
     }
@@ -153,27 +152,32 @@ void waiting_note_statement(struct dfile *f, const char *sql)
     }
 }
 
-/* Records why the write lock did not come in time, and who has it. SQLite has only "database is locked" for that;
- * connection_error says more. */
-int waiting_refuse(struct dfile *f)
+void waiting_explain(const struct dfile *f, struct err *e)
 {
     char address[LOCK_ADDRESS_SIZE];
     unsigned long long member = lock_info_member(f->store, address);
-    struct err e;
 
     if (lock_info_is_cut_off(f->store)) {
-        err_set(&e, DUST_BUSY, "timed out waiting for the write lock or write lease: " CUT_OFF_TEXT);
+        err_set(e, DUST_BUSY, "timed out waiting for the write lock or write lease: " CUT_OFF_TEXT);
     } else if (member == 0) {
-        err_set(&e, DUST_BUSY,
+        err_set(e, DUST_BUSY,
             "timed out waiting for the write lock or write lease: another connection or member is writing, or there is "
             "no leader (SELECT dust_leader() returns NULL) because a majority of the voters is not reachable");
     } else {
-        err_set(&e, DUST_BUSY,
+        err_set(e, DUST_BUSY,
             "timed out waiting for the write lock: %s member %llu (%s)%s is writing. Increase the busy timeout to "
             "wait longer. That member's log names a process that keeps others waiting",
             member == f->db->origin ? "another connection on this member," : "a connection on", member, address,
             member == f->db->origin ? "," : "");
     }
+}
+
+/* SQLite has only "database is locked" for that; connection_error says more. */
+int waiting_refuse(struct dfile *f)
+{
+    struct err e;
+
+    waiting_explain(f, &e);
     return file_fail(f, &e, false);
 }
 

@@ -51,13 +51,19 @@ uint32_t waiting_allowed_ms(const struct dfile *f, uint32_t ms);
 /* Under --data, a writer without a timeout waits for one that dust is holding up. Returns for how long to try again, or 0. */
 uint32_t waiting_for_held_up_ms(const struct dfile *f, uint64_t asked_ms);
 
+/* Waits for the write lock for up to `ms`, and keeps the file's place in the queue if it does not come. */
+int waiting_poll(struct dfile *f, uint32_t ms);
+
 /* For the statement hook, in place of file_take_turn. */
 int waiting_without_timeout(struct dfile *f);
 
 /* For the statement hook: a statement begins, which shows that a holder of the lock is not idle. */
 void waiting_note_statement(struct dfile *f, const char *sql);
 
-/* Records that the lock was not to be had in time, and who has it. A SQLite code. */
+/* Says that the lock was not to be had in time, and who has it. */
+void waiting_explain(const struct dfile *f, struct err *e);
+
+/* Records that. A SQLite code. */
 int waiting_refuse(struct dfile *f);
 
 /* Has the file lost the write lock to idle_timeout or lock_timeout? Then *e says so, with DUST_STALE. */
