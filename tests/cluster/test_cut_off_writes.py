@@ -36,6 +36,7 @@ def test_only_the_first_write_waits_for_an_election(box):
 
     b.kill9()
     wait_until("no leader", lambda: a.one("SELECT dust_leader()") is None)
+    a.error("INSERT INTO t VALUES('first')", conn="impatient")
 
     # With a grace period for each, so many writes would outlast the deadline.
     count = int(DEADLINE_SECONDS * SLOW / GRACE_SECONDS) + 2
