@@ -23,7 +23,8 @@ BY_SUITE = {
 # For the tests of the suite "clients" that are not in the smoke list.
 HEAVY_CLIENTS = ["ruby", "ruby-sqlite3", "ruby-activerecord", "golang-go", "golang-github-mattn-go-sqlite3-dev",
                  "default-jdk-headless", "libxerial-sqlite-jdbc-java", "python3-django",
-                 "python3-sqlalchemy", "python3-gunicorn", "uwsgi-core", "uwsgi-plugin-python3", "curl", "iproute2"]
+                 "python3-sqlalchemy", "python3-aiosqlite", "python3-greenlet", "python3-gunicorn", "uwsgi-core",
+                 "uwsgi-plugin-python3", "curl", "iproute2"]
 
 # For the tests of the wheel and the npm package in the suite "packages".
 LANGUAGE_PACKAGES = ["python3-pip", "python3-django", "python3-sqlalchemy", "python3-gunicorn", "python3-mypy", "git"]

@@ -114,6 +114,11 @@ def test_types(project, tmp_path):
         load(new Database(':memory:'), { plainOffLinux: 'yes' });
         // @ts-expect-error
         load(path);
+
+        const id: number = await dust.transaction(new Database(':memory:'), (db) => db.prepare('').run().changes);
+        const text: string = await dust.transaction(new DatabaseSync(':memory:'), async () => '', { timeout: 1 });
+        for await (const _ of dust.watch(new Database(':memory:'), { signal: AbortSignal.abort() })) break;
+        const after = (error: unknown) => error instanceof dust.UnknownOutcomeError && error.after > 0;
         """)
     assert run(tmp_path / "node_modules" / ".bin" / "tsc", "--strict", "--noEmit", "--skipLibCheck", "--module",
                "nodenext", "typed.mts", cwd=tmp_path) == ""

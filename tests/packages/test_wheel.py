@@ -105,7 +105,7 @@ def test_options(python, box):
 
         b = sqlite_dust.connect("b.db", bind="{address()}", join=one(a, "SELECT dust_status('address')"),
                                 role="standby", keyfile="a key&more", refetch=False, plain_off_linux=True)
-        assert type(b) is sqlite3.Connection
+        assert type(b) is sqlite_dust.Connection
         assert one(b, "SELECT role FROM dust_members WHERE is_self") == "standby"
 
         c = sqlite_dust.connect("c.db", bind="{address()}", join=one(a, "SELECT dust_status('address')"),

@@ -1,9 +1,13 @@
 // dust for Node.js: loads the extension into a database of better-sqlite3 or node:sqlite.
 'use strict';
 
+const { wrapDriver } = require('./driver.js');
+const { NotCommittedError, UnknownOutcomeError } = require('./failure.js');
 const { LockTimeoutError, withLock } = require('./lock.js');
 const { loadWithParameters, readOptions } = require('./options.js');
 const { isOffLinux, usesMusl, packagedFile } = require('./system.js');
+const { transaction } = require('./transaction.js');
+const { isReady, watch } = require('./watch.js');
 
 function getLoadablePath() {
   return packagedFile(usesMusl() ? 'musl/libdust.so' : 'lib/libdust.so');
@@ -17,6 +21,7 @@ function load(db, options) {
   // Array.prototype.forEach passes an index as the second argument.
   const { plainOffLinux, parameters } = readOptions(typeof options === 'number' ? {} : options ?? {});
   if (plainOffLinux && isOffLinux()) {
+    wrapDriver(db);
     return false;
   }
   try {
@@ -28,10 +33,16 @@ function load(db, options) {
     }
     throw error;
   }
+  wrapDriver(db);
   return true;
 }
 
+exports.NotCommittedError = NotCommittedError;
+exports.UnknownOutcomeError = UnknownOutcomeError;
 exports.getLoadablePath = getLoadablePath;
+exports.isReady = isReady;
 exports.load = load;
+exports.transaction = transaction;
+exports.watch = watch;
 exports.LockTimeoutError = LockTimeoutError;
 exports.withLock = withLock;

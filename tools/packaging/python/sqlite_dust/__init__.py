@@ -9,21 +9,24 @@ from collections.abc import Iterable
 from typing import Any
 
 from ._arguments import DatabasePath, sqlite_arguments
+from ._blocking import is_ready, transaction, watch
+from ._connection import Connection
 from ._errors import clear_open_errors
+from ._failure import NotCommittedError, UnknownOutcomeError
 from ._files import loadable_path, version
 from ._loading import ask_for_powers, load, load_into_process
 from ._lock import LockTimeoutError, async_lock, lock
 from ._plain import PlainConnection, plain_arguments
 from ._system import is_plain
 
-__all__ = ["PlainConnection", "__version__", "connect", "load", "loadable_path"]
-__all__ += ["LockTimeoutError", "async_lock", "lock"]
+__all__ = ["Connection", "LockTimeoutError", "NotCommittedError", "PlainConnection", "UnknownOutcomeError",
+           "__version__", "async_lock", "connect", "is_ready", "load", "loadable_path", "lock", "transaction", "watch"]
 __version__: str = version()
 
 
 def connect(path: DatabasePath, bind: str | None = None, join: str | Iterable[str] | None = None, *,
             plain_off_linux: bool = False, **options: Any) -> sqlite3.Connection:
-    """Opens a database with dust, and returns a standard connection.
+    """Opens a database with dust, and returns a sqlite3.Connection whose errors name their cause.
 
     With `bind`, a database that is not yet a member becomes one, and listens on that address. It joins the cluster of
     the members in `join`, or creates a cluster if there are none. A database that is a member already needs neither.
@@ -40,6 +43,7 @@ def connect(path: DatabasePath, bind: str | None = None, join: str | Iterable[st
         arguments = plain_arguments(arguments)
     else:
         load_into_process()
+        arguments.setdefault("factory", Connection)
     with clear_open_errors():
         connection: sqlite3.Connection = sqlite3.connect(**arguments)
         ask_for_powers(connection)

@@ -8,6 +8,7 @@ from django.core.exceptions import ImproperlyConfigured
 from django.db.backends.sqlite3 import base
 
 from .._arguments import sqlite_arguments, sqlite_keywords
+from .._connection import Connection
 from .._errors import clear_open_errors
 from .._loading import ask_for_powers, load_into_process
 from .._plain import plain_arguments
@@ -50,7 +51,7 @@ class DatabaseWrapper(base.DatabaseWrapper):  # type: ignore[misc]
         if self.is_plain:
             return plain_arguments(arguments)
         load_into_process()
-        return arguments
+        return {"factory": Connection, **arguments}
 
     def get_new_connection(self, conn_params: dict[str, Any]) -> Any:
         with clear_open_errors():
