@@ -1,4 +1,4 @@
-"""The packages' transaction, watch and readiness helpers, with each driver and ORM. drivers/helpers.py has the commands."""
+"""The packages' helpers, with each driver and ORM. drivers/helpers.py has the commands."""
 import contextlib
 import sqlite3
 import textwrap

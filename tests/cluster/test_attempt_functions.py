@@ -1,4 +1,4 @@
-"""dust_reserve and dust_failure, on which the packages' transaction helpers are built (tests/clients/test_helpers.py)."""
+"""dust_reserve and dust_failure, on which the packages' transaction helpers are built."""
 import json
 
 import pytest
@@ -102,7 +102,8 @@ def test_a_cause_belongs_to_the_last_error_only(host, program):
 
 def test_an_attempt_that_has_committed_a_part_is_not_repeated(host, program):
     reserve(program)
-    program.script("BEGIN IMMEDIATE; INSERT INTO t VALUES('stored'); COMMIT; BEGIN IMMEDIATE; INSERT INTO t VALUES('lost')")
+    program.script("BEGIN IMMEDIATE; INSERT INTO t VALUES('stored'); COMMIT")
+    program.script("BEGIN IMMEDIATE; INSERT INTO t VALUES('lost')")
     take_the_lock_away(host)
     assert not failure(program, program.error("COMMIT").text)["repeat"]
 
