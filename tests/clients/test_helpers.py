@@ -201,6 +201,18 @@ def test_a_waiting_program_takes_over_from_its_host(box, driver):
     assert rows(b) == ["once"]
 
 
+@pytest.mark.parametrize("driver", PLAIN_DRIVERS)
+def test_a_watching_program_takes_over_from_its_host(box, driver):
+    app, b, c = cluster(box, 3)
+    program = Program(box, driver)
+    program.send("watch news")
+    program.expect("watching")
+    app.kill9()
+    box.led_by(b, c)
+    b.sql("INSERT INTO t VALUES('news')")
+    assert program.expect("= ") == "seen"
+
+
 @pytest.mark.parametrize("driver", ["better-sqlite3", "sqlite3"])
 def test_writers_that_block_do_not_starve_it(box, driver):
     app, b = cluster(box, 2)

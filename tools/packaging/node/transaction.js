@@ -18,9 +18,7 @@
 
 const { setImmediate, setTimeout: sleep } = require('node:timers/promises');
 const { isInTransaction, isOpen, isOwnedByCaller, own, wrapDriver } = require('./driver.js');
-const {
-  NotCommittedError, UnknownOutcomeError, ask, isBusy, isSqliteError, judge, sqliteErrorIn,
-} = require('./failure.js');
+const { NotCommittedError, UnknownOutcomeError, ask, isSqliteError, judge, sqliteErrorIn } = require('./failure.js');
 
 const TIMEOUT_MS = 30_000;
 const TIMEOUT_MAX_MS = 2 ** 31 - 1; // of a timer
@@ -133,7 +131,7 @@ function askOutcome(db, { id, after }) {
   try {
     return ask(db, "iif(dust_status('cut_off') IS NULL, dust_outcome(?, ?), 'pending')", id, after);
   } catch (error) {
-    return isBusy(error) ? 'pending' : 'unknown';
+    return isSqliteError(error) ? 'pending' : 'unknown'; // such as a change of the host process
   }
 }
 

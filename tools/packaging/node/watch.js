@@ -7,11 +7,16 @@ const { ask, isBusy } = require('./failure.js');
 
 const POLL_MS = 10;
 
+// A call can also fail because the member's host process is stalled, or has just exited.
+function mayPass(error) {
+  return isBusy(error) || error.message.includes('host process');
+}
+
 function isReady(db) {
   try {
     return ask(db, "coalesce(dust_status('ready'), dust_status('pid') IS NULL)") !== 0;
   } catch (error) {
-    if (isBusy(error)) {
+    if (mayPass(error)) {
       return false;
     }
     throw error;
@@ -35,7 +40,7 @@ function lookAt(db, state) {
     state.isMember ||= ask(db, "dust_status('id')") !== null;
     return versionOf(db, state.isMember);
   } catch (error) {
-    if (isBusy(error)) {
+    if (mayPass(error)) {
       return undefined;
     }
     throw error;

@@ -23,8 +23,7 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, NamedTuple
 
 from ._drivers import Driver
-from ._failure import (QUESTION, Failure, driver_error_in, is_locked, message_of, not_committed, read_answer,
-                       unknown_outcome)
+from ._failure import QUESTION, Failure, driver_error_in, message_of, not_committed, read_answer, unknown_outcome
 
 TIMEOUT_SECONDS = 30.0
 WAIT_MS = 50  # in one call, during which Python handles no signal
@@ -166,8 +165,10 @@ async def _has_committed(job: Job, attempt: Attempt) -> bool:
     while True:
         try:
             outcome = await job.driver.ask(OUTCOME, attempt.failure.id, attempt.failure.after)
-        except sqlite3.Error as error:
-            outcome = "pending" if is_locked(error) else "unknown"
+        except sqlite3.OperationalError:
+            outcome = "pending"  # such as a change of the host process
+        except sqlite3.Error:
+            outcome = "unknown"
         if outcome in ("agreed", "void"):
             return bool(outcome == "agreed")
         if outcome != "pending" or job.is_late:

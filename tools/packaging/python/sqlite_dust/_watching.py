@@ -15,11 +15,16 @@ WAIT_MS = 100  # in one call, during which Python handles no signal
 PLAIN_VERSION = "SELECT (SELECT data_version FROM pragma_data_version) || ' ' || total_changes()"
 
 
+def _may_pass(error: sqlite3.Error) -> bool:
+    """A call can also fail because the member's host process is stalled, or has just exited."""
+    return is_locked(error) or "host process" in str(error)
+
+
 async def is_ready(driver: Driver) -> bool:
     try:
         return bool(await driver.ask("SELECT coalesce(dust_status('ready'), dust_status('pid') IS NULL)") != 0)
     except sqlite3.OperationalError as error:
-        if is_locked(error):
+        if _may_pass(error):
             return False
         raise
 
@@ -66,6 +71,6 @@ class Watcher:
                 if await self._has_news(due):
                     return
             except sqlite3.OperationalError as error:
-                if not is_locked(error):
+                if not _may_pass(error):
                     raise
                 await self.driver.pause(POLL_SECONDS)
