@@ -33,7 +33,8 @@ class Instance(Machine):
         self.language, self.port = language, free_port()
         self.env = {**packages.environment, "HOST": "127.0.0.1", "PORT": str(self.port)}
         name = "service.mjs" if language == "javascript" else "service.py"
-        (self.folder / name).write_text("".join(block.text for block in BLOCKS if block.language == language))
+        text = "".join(block.text for block in BLOCKS if block.language == language)
+        (self.folder / name).write_text(text.replace("60_000", "1000"))  # so that the scheduled task runs
         if language == "javascript":
             (self.folder / "node_modules").mkdir()
             (self.folder / "node_modules/sqlite-dust").symlink_to(packages.npm)
@@ -176,4 +177,5 @@ def test_a_route_without_sql_answers_while_another_member_writes(box, site, lang
     print(f"\n{len(seconds)} requests without SQL: median {1000 * sorted(seconds)[len(seconds) // 2]:.1f} ms, "
           f"slowest {1000 * max(seconds):.1f} ms")
     assert {status for _, _, status in clients.answers} == {201}
+    wait_until("the report is sent", lambda: instance.sql("SELECT count(*) > 0 FROM reports") == [[1]])
     wait_until("all jobs are done", lambda: instance.sql("SELECT count(*) FROM jobs") == [[0]])
