@@ -149,6 +149,8 @@ def test_no_order_is_lost_or_applied_twice(site, language):
 
     last = {item: status for item, _, status in clients.answers}
     print(f"\n{language}: {dict(collections.Counter(status for _, _, status in clients.answers))}")
+    logs = "".join(line for process in site.box.processes for line in process.stderr)
+    assert list(last.values()).count(500) <= logs.count("may or may not have committed"), logs
     for instance in site:
         stored = collections.Counter(item for item, in instance.sql("SELECT item FROM orders"))
         assert stored.pop("plain") == 1
