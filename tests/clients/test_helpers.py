@@ -1,5 +1,6 @@
 """The packages' helpers, with each driver and ORM. drivers/helpers.py has the commands."""
 import contextlib
+import shutil
 import sqlite3
 import textwrap
 from pathlib import Path
@@ -28,7 +29,10 @@ class Program(Process):
         if driver in NODE:
             orms = npm.cached("-".join(ORMS), lambda folder: npm.install(folder, *ORMS))
             env["NODE_PATH"] = f"{packages.npm.parent}:{better_sqlite3.node_modules()}:{orms}"
-        program = ["node", SOURCES / "helpers.js"] if driver in NODE else [PYTHON, SOURCES / "helpers.py"]
+
+        # Inside the repository, require('sqlite-dust') would follow the repository's own package.json.
+        script = shutil.copy(SOURCES / ("helpers.js" if driver in NODE else "helpers.py"), box.dir)
+        program = ["node" if driver in NODE else PYTHON, script]
         super().__init__(box, [*program, driver, *arguments], env, driver)
         self.output = PipeLines(self.p.stdout).start()
         self.n_read = 0
