@@ -1,5 +1,6 @@
 """The packages' helpers, with each driver and ORM. drivers/helpers.py has the commands."""
 import contextlib
+import os
 import shutil
 import sqlite3
 import textwrap
@@ -34,7 +35,7 @@ class Program(Process):
         script = shutil.copy(SOURCES / ("helpers.js" if driver in NODE else "helpers.py"), box.dir)
         program = ["node" if driver in NODE else PYTHON, script]
         super().__init__(box, [*program, driver, *arguments], env, driver)
-        self.output = PipeLines(self.p.stdout).start()
+        self.output = PipeLines(open(os.dup(self.p.stdout.fileno()))).start()  # the box closes the original
         self.n_read = 0
 
     def send(self, line):
