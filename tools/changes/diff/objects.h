@@ -43,7 +43,7 @@ enum { N_PRAGMAS = 2 };
 extern const char *const pragma_names[N_PRAGMAS];
 
 struct db_objects {
-    struct db_object *at; /* in the order of sqlite_schema, without the indexes that belong to constraints */
+    struct db_object *at;       /* in the order of sqlite_schema, without the indexes that belong to constraints */
     struct db_object **by_name; /* the same, for a binary search */
     size_t n;
     int pragmas[N_PRAGMAS];
