@@ -97,6 +97,9 @@ bool surplus_restore(struct node *n)
     const struct raft_configuration *conf = &n->raft.configuration;
     struct requester nobody = {0};
 
+    /* An operator has gone below three voters. A second one would stop the cluster when it goes again. */
+    bool is_scaled_down = roles_shape(n)->voters < ROLES_LEAST_KEPT;
+
     for (unsigned i = 0; i < conf->n; i++) {
         const struct raft_server *s = &conf->servers[i];
 
@@ -105,8 +108,8 @@ bool surplus_restore(struct node *n)
         }
         if (s->role == RAFT_VOTER) {
             roles_mark(n, s->id, SHAPE_UNLISTED);
-        } else if (is_back(n, i)) {
-            change_lead(n, &nobody, CHANGE_ENLIST, s->id);
+        } else if (is_back(n, i) && !is_scaled_down) {
+            change_enlist(n, &nobody, s->id);
             return true;
         }
     }

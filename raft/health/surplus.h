@@ -10,15 +10,17 @@
  *
  * Invariants
  *   - Each step is an ordinary membership change, so safety depends on none of this.
- *   - The number of voters never falls below the kept one.
+ *   - The number of voters falls below the kept one only by one, and only to make way for a promotion (change_enlist).
  *   - A voter that does not answer goes before one that does, so the change keeps a majority up.
  *
  * Failure cases
  *   - The leader changes between the mark and the demotion: the next one judges anew, and clears the mark of a voter.
+ *   - A member that returns or joins stops during its promotion: the others can commit that without it.
  *   - A member was only slow or cut off: it is promoted as soon as it has caught up.
  *   - Half of the voters fail before one is demoted: no majority is left to demote them, as in any Raft cluster. A killed
  *     process is demoted after half an election timeout, and a silent machine after two.
- *   - A member of 0.8.0 leads: it takes a member that is away for a spare.
+ *   - A member of 0.8.0 leads: it takes a member that is away for a spare, and demotes nobody. So a fourth voter that
+ *     joins asks for the leadership (join.c).
  *
  * Event loop only. */
 #ifndef DUST_RAFT_HEALTH_SURPLUS_H

@@ -31,6 +31,7 @@
 #define CATCH_UP_MS 600000u
 #define SILENT_TIMEOUTS 3 /* election timeouts */
 #define LOOK_TICKS 50u
+#define MAKE_WAY_MS 2000u /* for which no spare takes the place that was made for another member */
 #define NEARLY_ALL 256 /* entries that a member may lack that could lead: writers wait until it has them */
 
 struct change {
@@ -375,8 +376,7 @@ static void note_intent(struct node *n, int kind, const struct raft_server *s)
     if (kind == CHANGE_RETIRE) {
         roles_mark(n, s->id, SHAPE_SPARE);
     } else if (kind == CHANGE_SHED) {
-        roles_count(n);
-        roles_mark(n, s->id, SHAPE_AWAY);
+        roles_send_away(n, s->id);
     } else if (kind == CHANGE_ENLIST) {
         roles_enlist(n, s);
     } else if (kind == CHANGE_EVICT) {
@@ -504,6 +504,53 @@ void change_lead(struct node *n, struct requester *a, int kind, raft_id id)
     }
 }
 
+static bool is_staying(const struct node *n, const struct raft_server *s)
+{
+    return change_answers_now(n, s) && !health_table_has(n, s->id, HEALTH_STOPPING);
+}
+
+/* With two of three voters up, a fourth could be agreed on only with its own vote. If it stopped just then, nothing could
+ * be committed any more. So the voter that is down goes first, and the other two agree on both steps. */
+static bool make_way(struct node *n)
+{
+    const struct raft_configuration *conf = &n->raft.configuration;
+    const struct raft_server *absent = NULL;
+    struct requester nobody = {0};
+    unsigned voters = change_count_voters(n), staying = 0;
+
+    for (const struct raft_server *s = conf->servers; s < conf->servers + conf->n; s++) {
+        if (s->role == RAFT_VOTER && is_staying(n, s)) {
+            staying++;
+        } else if (s->role == RAFT_VOTER && !change_answers_now(n, s)) {
+            absent = s;
+        } else if (s->role == RAFT_VOTER && absent == NULL && s->id != n->self.id) {
+            absent = s;
+        }
+    }
+    if (absent == NULL || voters < roles_kept_voters(n) || staying > (voters + 1) / 2 || roles_shape(n)->retiring != 0) {
+        return false;
+    }
+    change_lead(n, &nobody, CHANGE_SHED, absent->id);
+    if (change_running(n, CHANGE_DEMOTE)) {
+        roles_reserve_vote(n, MAKE_WAY_MS);
+    }
+    return true;
+}
+
+void change_enlist(struct node *n, struct requester *a, raft_id id)
+{
+    const struct raft_server *s = inside_server(&n->raft, id);
+
+    if (s != NULL && s->role != RAFT_VOTER && change_may_begin(n) && make_way(n)) {
+        requester_answer(n, a, RPC_CHANGE_REPLY, DUST_AGAIN, "a voter that is down is being demoted first");
+        return;
+    }
+    change_lead(n, a, CHANGE_ENLIST, id);
+    if (change_running(n, CHANGE_PROMOTE) && change_subject(n) == id) {
+        roles_reserve_vote(n, 0);
+    }
+}
+
 /* A new member asks for the vote that it joined for. */
 static void promote_joiner(struct node *n, struct requester *a, const struct change_request *request)
 {
@@ -526,9 +573,8 @@ static void promote_joiner(struct node *n, struct requester *a, const struct cha
             "the member was demoted or is a spare, so it is not promoted automatically");
         return;
     }
-    change_lead(n, a, CHANGE_ENLIST, id);
+    change_enlist(n, a, id);
     if (change_running(n, CHANGE_PROMOTE) && change_subject(n) == id) {
-        roles_reserve_vote(n, 0);
         roles_follow_joiner(n, id, !request->may_be_spare, request->expected);
     }
 }

@@ -32,6 +32,10 @@ void change_fail(struct node *n, int code, const char *text);
  * CHANGE_TRANSFER to id 0 means to any voter. */
 void change_lead(struct node *n, struct requester *a, int kind, raft_id id);
 
+/* Promote a member that joins or returns. If that could not be committed without the member itself, demote a voter that is
+ * down first, and tell the requester to ask again. */
+void change_enlist(struct node *n, struct requester *a, raft_id id);
+
 /* Is this server up, as strictly as a leader judges whether it still has a majority? */
 bool change_answers_now(const struct node *n, const struct raft_server *s);
 

@@ -23,6 +23,7 @@
 #include "raft/core/rpc.h"
 #include "raft/core/state.h"
 #include "raft/membership/bootstrap.h"
+#include "raft/membership/change.h"
 #include "raft/membership/contacts.h"
 #include "raft/membership/roles.h"
 #include "raft/membership/versions.h"
@@ -371,6 +372,19 @@ static void promotion_over(struct node *n, enum member_role role)
     }
 }
 
+/* A leader of 0.8.0 demotes nobody, so a deploy that upgrades onto new addresses would leave no majority. */
+static void ask_to_lead_old_members(struct node *n)
+{
+    struct change_request request = {.what = CHANGE_TRANSFER, .member_id = n->self.id};
+    const char *address;
+    raft_id leader = node_leader(n, &address);
+
+    if (change_count_voters(n) > ROLES_LEAST_KEPT && versions_member_is_known(n, leader) &&
+        !versions_member_has(n, leader, "0.9.0")) {
+        rpc_send(n, address, leader, change_request_encode(&request));
+    }
+}
+
 /* Taken in, and to be a voter: ask for it until it is so, in this start of the member or in a later one. Once it has been
  * one it does not ask any more, so that it stays what it is made then. */
 void join_promote_tick(struct node *n)
@@ -393,6 +407,7 @@ void join_promote_tick(struct node *n)
         /* The entry can still be truncated unless it is committed. After a restart, only the log tells. */
         if (!inside_has_change(&n->raft, n->raft.commit_index + 1)) {
             promotion_over(n, MEMBER_VOTER);
+            ask_to_lead_old_members(n);
         }
     } else if (leader != 0 && n->raft.last_applied >= n->self.promotion) {
         if (n->join->joining) {

@@ -256,6 +256,16 @@ void roles_enlist(struct node *n, const struct raft_server *server)
     }
 }
 
+void roles_send_away(struct node *n, raft_id id)
+{
+    struct shape shape = *roles_shape(n);
+
+    shape.voters = roles_kept_voters(n);
+    count_into(n, &shape);
+    set_mark(n, &shape, id, SHAPE_AWAY);
+    publish(n, &shape);
+}
+
 void roles_follow_joiner(struct node *n, raft_id id, bool must_vote, uint64_t expected)
 {
     struct shape shape = *roles_shape(n);

@@ -73,6 +73,9 @@ void roles_follow(struct node *n, int what, const struct raft_server *server);
 /* The cluster is about to promote this server, which no operator has asked for. */
 void roles_enlist(struct node *n, const struct raft_server *server);
 
+/* This voter is about to become a spare until it returns. */
+void roles_send_away(struct node *n, raft_id id);
+
 /* A joiner is being promoted. `must_vote`: it has role=voter. `expected`: its bootstrap_expect. */
 void roles_follow_joiner(struct node *n, raft_id id, bool must_vote, uint64_t expected);
 

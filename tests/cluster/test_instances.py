@@ -17,6 +17,17 @@ def opened(box, name, options, **args):
     return m
 
 
+def of_the_last_release(box, names):
+    box.make_key()
+    members = [box.member(name, load=False) for name in names]
+    for m in members:
+        m.call("load", lib=old_release.built("0.8.0", "libdust.so"), conn="loader")
+    members[0].create()
+    for m in members[1:]:
+        m.join(members[0])
+    return members
+
+
 def voters(m):
     return {row[0] for row in m.sql("SELECT address FROM dust_members WHERE role = 'voter'")}
 
@@ -71,6 +82,48 @@ def test_a_voter_that_returns_votes_again(box, how):
     service.check_rows()
 
 
+def test_a_promotion_does_not_depend_on_the_member_that_gets_it(box):
+    """Each command starts a stopped member for a moment, and may end while that is being promoted."""
+    service = Service(box, 4)
+    a, b, c, d = service.running
+    service.stop([c, d], keeps_disk=True)
+    for stopped in [c, d] * 3:
+        tool.run("sql", "SELECT count(*) FROM acked", stopped.path, "--timeout", "60s")
+        Service.write(a)
+    service.resume(d)
+    await_voters(a, b, d)
+    service.check_rows()
+
+
+def test_a_member_that_returns_after_scaling_back_to_one_stays_a_spare(box):
+    service = Service(box, 4)
+    a, b, c, d = service.running
+    ids = [c.id(), b.id()]
+    service.stop([d], keeps_disk=True)
+    service.stop([c])
+    for id_ in ids:
+        a.sql("SELECT dust_demote(?)", id_)
+    service.stop([b])
+    service.resume(d)
+    wait_until("it has written for a while", lambda: d.writer_state(d.who)["n"] > 30)
+    assert voters(a) == {a.address}
+    service.stop([d])
+    service.check_rows()
+
+
+def test_a_deploy_onto_new_addresses_upgrades_the_cluster(box):
+    old = of_the_last_release(box, "abc")
+    old[0].sql("CREATE TABLE acked(who)")
+    new = []
+    for gone in reversed(old):
+        new.append(box.member("new-" + gone.name).join(old[0]))
+        wait_until("a new member leads", lambda: new[0].role() == "leader" or new[-1].role() == "leader")
+        assert gone.end() == 0
+        wait_until("it has lost its vote", lambda: gone.address not in voters(new[0]))
+    await_voters(*new)
+    Service.write(new[0])
+
+
 def test_a_program_without_exit_handlers_says_that_it_stops(box):
     """A Go program runs none."""
     service = Service(box, 6)
@@ -112,13 +165,7 @@ def five_by_promotion(box):
 
 
 def five_at_the_upgrade(box):
-    box.make_key()
-    members = [box.member(name, load=False) for name in "abcde"]
-    for m in members:
-        m.call("load", lib=old_release.built("0.8.0", "libdust.so"), conn="loader")
-    members[0].create()
-    for m in members[1:]:
-        m.join(members[0])
+    members = of_the_last_release(box, "abcde")
     for m in members:
         assert m.end() == 0
         m.restart().sql("SELECT count(*) FROM sqlite_master")
