@@ -344,8 +344,14 @@ static bool release_abandoned(void)
     visit_begin();
     for (struct hosted *h = atomic_load(&registry.first); h != NULL; h = h->next) {
         if (awaits_release(h)) {
+            bool had_peers = atomic_load(&h->node) != NULL && !atomic_load(&h->db->alone) && !atomic_load(&h->db->left);
+
             (void)left_elsewhere(h); /* a leave has to be remembered beyond the entry (departure.h) */
-            (void)release(h, is_abandoned);
+            if (release(h, is_abandoned) && had_peers) {
+                report_warning(&h->db->report,
+                    "the member has stopped, because %s or its state directory was deleted. Its cluster counts it as "
+                    "down: start it again, or run `dust remove` on another member", h->db->path);
+            }
         }
         has_idle = has_idle || (!atomic_load(&h->is_closed) && atomic_load(&h->db->n_files) == 0);
     }

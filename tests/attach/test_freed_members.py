@@ -213,6 +213,16 @@ def test_a_leave_is_remembered_after_the_member_is_freed(box):
         assert "has left its cluster" in w.open_error("file:%s?bind=%s" % (path, ANY_PORT)).text
 
 
+def test_the_stop_of_a_member_with_peers_is_logged(box):
+    a, path = box.member("a").create(), box.path("app.db")
+    a.sql("CREATE TABLE t(x)")
+    service = Service(box, "run", "--db", path, "--bind", address(), "--join", a.address, "--",
+                      "sh", "-c", "echo started >&2; exec sleep 600")
+    service.says("started")
+    os.unlink(path)
+    service.says("the member has stopped, because")
+
+
 def test_freeing_keeps_the_locks_of_a_plain_connection(box):
     w, path = box.worker(), box.path("a/app.db")
     create(w, path)
