@@ -90,6 +90,10 @@ def test_node_keeps_other_code_out_of_a_transaction(node):
         const second = dust.transaction(db, () => insert.run('second'));
         await running.promise;
         assert.throws(() => insert.run('intruder'), { code: 'ERR_DUST_IN_TRANSACTION' });
+        if (db.createTagStore) {
+          const sql = db.createTagStore();
+          assert.throws(() => sql.run`INSERT INTO t VALUES('tag')`, { code: 'ERR_DUST_IN_TRANSACTION' });
+        }
         await assert.rejects(dust.transaction(db, () => insert.run('late'), { timeout: 1 }), dust.NotCommittedError);
         released.resolve();
         await Promise.all([first, second]);
@@ -112,6 +116,18 @@ def test_node_refuses_mistakes(node):
         db.exec('BEGIN');
         await assert.rejects(dust.transaction(db, () => {}), /another transaction is open/);
         db.exec('COMMIT');
+    """)
+
+
+def test_node_does_not_repeat_what_has_committed_on_a_plain_file(node):
+    node("""
+        const plain = new Database('plain.db', { timeout: 0 }), rival = new Database('plain.db');
+        plain.exec('CREATE TABLE t(x)');
+        await assert.rejects(dust.transaction(plain, () => {
+          plain.exec('INSERT INTO t VALUES(1); COMMIT');
+          rival.exec('BEGIN IMMEDIATE');
+          plain.exec('INSERT INTO t VALUES(2)');
+        }, { timeout: 1000 }), /may be stored/);
     """)
 
 
@@ -181,6 +197,37 @@ def test_python_refuses_mistakes(python):
         db.commit()
         assert rows() == ["open"]
     """)
+
+
+@pytest.mark.parametrize("name", ["app.db", "plain.db"])
+def test_python_notices_a_function_that_ends_its_transaction(python, name):
+    python("""
+        db, other = (sqlite_dust.connect(%r, timeout=0) for _ in range(2))
+        db.execute("CREATE TABLE u(x UNIQUE)")
+
+        def commits_and_meets_a_lock(db):
+            with db:
+                db.execute("INSERT INTO u VALUES(NULL)")
+            other.execute("BEGIN IMMEDIATE")
+            try:
+                db.execute("INSERT INTO u VALUES(NULL)")
+            finally:
+                other.rollback()
+
+        def hides_a_rollback(db):
+            db.execute("INSERT INTO u VALUES(1)")
+            with check.assertRaises(sqlite3.IntegrityError):
+                db.execute("INSERT OR ROLLBACK INTO u VALUES(1)")
+            db.execute("INSERT INTO u VALUES(2)")
+
+        with check.assertRaises(sqlite3.DatabaseError):
+            sqlite_dust.transaction(db, commits_and_meets_a_lock, timeout=20)
+        with check.assertRaisesRegex(sqlite3.ProgrammingError, "may be stored"):
+            sqlite_dust.transaction(db, hides_a_rollback)
+        with check.assertRaisesRegex(sqlite3.ProgrammingError, "fetch all rows"):
+            sqlite_dust.transaction(db, lambda db: db.execute("INSERT INTO u VALUES(3), (4) RETURNING x"))
+        assert sqlite_dust.transaction(db, lambda db: db.execute("SELECT x FROM u").fetchall()) == [(None,)]
+    """ % name)
 
 
 def test_a_cancelled_task_leaves_nothing_behind(python):

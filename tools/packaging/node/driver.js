@@ -10,6 +10,8 @@
 const { AsyncLocalStorage } = require('node:async_hooks');
 const { judge } = require('./failure.js');
 
+const RETURNING = /\bRETURNING\b/i;
+
 const wrapped = new WeakSet(); // prototypes
 const prepared = new WeakMap(); // of node:sqlite, whose statements know neither their database nor whether they write
 const owners = new WeakMap(); // database -> the attempt that has a transaction open on it
@@ -63,10 +65,14 @@ function guarded(db, action) {
 }
 
 function databaseOf(statement) {
-  return statement.database ?? prepared.get(statement)?.db;
+  return statement.database ?? statement.db ?? prepared.get(statement)?.db;
 }
 
-function writesAndReturnsRows(statement) {
+// A tag store of node:sqlite has a statement's methods, and gets the text as their first argument.
+function writesAndReturnsRows(statement, [text]) {
+  if (statement.db !== undefined) {
+    return Array.isArray(text) && RETURNING.test(text.join(' '));
+  }
   return statement.reader === undefined ? prepared.get(statement)?.mayWrite : statement.reader && !statement.readonly;
 }
 
@@ -88,13 +94,13 @@ function wrapStatements(prototype) {
       return guarded(databaseOf(this), () => all.apply(this, parameters));
     },
     get(...parameters) {
-      if (writesAndReturnsRows(this)) {
+      if (writesAndReturnsRows(this, parameters)) {
         return this.all(...parameters)[0];
       }
       return guarded(databaseOf(this), () => get.apply(this, parameters));
     },
     iterate(...parameters) {
-      if (writesAndReturnsRows(this)) {
+      if (writesAndReturnsRows(this, parameters)) {
         return this.all(...parameters).values();
       }
       const db = databaseOf(this);
@@ -112,7 +118,7 @@ function wrapDatabases(prototype) {
     prepare(...parameters) {
       const statement = explained(this, () => prepare.apply(this, parameters));
       if (statement.database === undefined) {
-        prepared.set(statement, { db: this, mayWrite: /\bRETURNING\b/i.test(statement.sourceSQL) });
+        prepared.set(statement, { db: this, mayWrite: RETURNING.test(statement.sourceSQL) });
       }
       return statement;
     },
@@ -137,6 +143,9 @@ function wrapDriver(db) {
   const statementPrototype = Object.getPrototypeOf(db.prepare('SELECT 1'));
   wrapped.add(prototype);
   wrapDatabases(prototype);
+  if (db.createTagStore !== undefined) {
+    wrapStatements(Object.getPrototypeOf(db.createTagStore()));
+  }
   if (!wrapped.has(statementPrototype)) {
     wrapped.add(statementPrototype);
     wrapStatements(statementPrototype);

@@ -26,6 +26,9 @@ const FIRST_WAIT_MS = 2; // for a lock that nobody is using
 const POLL_MAX_MS = 8; // other writers wait while the lock lies unused
 const PAUSE_MAX_MS = 100;
 
+const ENDED_EARLY = 'the function of a transaction() must not commit or roll back, ' +
+  'so some of its statements may be stored';
+
 const queues = new WeakMap(); // database -> a promise that the last attempt in its queue has ended
 
 function pauseMs(round, maxMs) {
@@ -102,15 +105,17 @@ function rollBack(db) {
 // Returns the function's value, and any error after which the transaction may be repeated or may have committed.
 async function attempt(db, body, hasLock) {
   let value;
+  let hasBegun = false;
   let isCommitting = false;
   try {
     begin(db, hasLock);
+    hasBegun = true;
     value = body(db);
     if (typeof value?.then === 'function') {
       value = await value;
     }
     if (!isInTransaction(db)) {
-      throw new Error('the function of a transaction() must not commit or roll back: return, or throw an error');
+      throw new Error(ENDED_EARLY);
     }
     isCommitting = true;
     db.exec('COMMIT');
@@ -118,6 +123,11 @@ async function attempt(db, body, hasLock) {
   } catch (thrown) {
     const error = sqliteErrorIn(thrown);
     const failure = judge(db, error);
+
+    // On a plain file, no library counts the commits that would forbid a second run.
+    if (failure.repeat && !hasLock && hasBegun && !isCommitting && !isInTransaction(db)) {
+      throw new Error(ENDED_EARLY, { cause: thrown });
+    }
     rollBack(db);
     if (failure.repeat || (isCommitting && failure.id !== '')) {
       return { value, error, failure };

@@ -12,6 +12,7 @@ Invariants
 Failure cases
   - The time is up, or the member is cut off, before a commit was sent: NotCommittedError.
   - The time is up while asking, or the member cannot tell: UnknownOutcomeError.
+  - The function ends the transaction itself: ProgrammingError, and no second run.
   - Any other exception rolls back, and is passed on. One that interrupts the commit leaves its outcome open.
 """
 from __future__ import annotations
@@ -23,7 +24,8 @@ from contextlib import AsyncExitStack, asynccontextmanager, suppress
 from typing import Any, NamedTuple
 
 from ._drivers import Driver
-from ._failure import QUESTION, Failure, driver_error_in, message_of, not_committed, read_answer, unknown_outcome
+from ._failure import (QUESTION, Failure, driver_error_in, is_locked, message_of, not_committed, read_answer,
+                       unknown_outcome)
 
 TIMEOUT_SECONDS = 30.0
 WAIT_MS = 50  # in one call, during which Python handles no signal
@@ -32,6 +34,11 @@ PAUSE_MAX_SECONDS = 0.1
 
 # dust_outcome() would wait for seconds without a majority.
 OUTCOME = "SELECT CASE WHEN dust_status('cut_off') IS NULL THEN dust_outcome(?, ?) ELSE 'pending' END"
+
+# A savepoint that shows whether the transaction is still the same. sqlite3 begins another by itself after a commit.
+MARK = "dust_attempt"
+ENDED_EARLY = ("the function of a transaction() must not commit or roll back, so some of its statements may be stored. "
+               "executescript() and `with connection:` commit, and an ON CONFLICT ROLLBACK rolls back")
 
 
 class Job(NamedTuple):
@@ -125,16 +132,47 @@ async def _clean_up(driver: Driver) -> None:
             await driver.ask("SELECT dust_reserve(NULL)")
 
 
+async def _is_same_transaction(driver: Driver, statement: str) -> bool:
+    try:
+        await driver.run(f"{statement} {MARK}")
+    except sqlite3.OperationalError as error:
+        if str(error).startswith("no such savepoint"):
+            return False
+        raise
+    return True
+
+
+async def _run_body(job: Job, has_lock: bool) -> Any:
+    await job.driver.run(f"SAVEPOINT {MARK}")
+    try:
+        value = await job.body()
+    except Exception as raised:
+        # On a plain file, no library counts the commits that would forbid a second run.
+        error = driver_error_in(raised)
+        if not has_lock and error is not None and is_locked(error):
+            if not await _is_same_transaction(job.driver, "ROLLBACK TO"):
+                raise sqlite3.ProgrammingError(ENDED_EARLY) from raised
+        raise
+    try:
+        if not await _is_same_transaction(job.driver, "RELEASE"):
+            raise sqlite3.ProgrammingError(ENDED_EARLY)
+    except sqlite3.OperationalError as error:
+        if "statements in progress" not in str(error):
+            raise
+        if isinstance(value, sqlite3.Cursor):
+            value.close()  # or it would block the connection for as long as the exception lives
+        raise sqlite3.ProgrammingError("the function of a transaction() has left a write unfinished: "
+                                       "fetch all rows of its RETURNING before you return") from None
+    return value
+
+
 async def _run_once(job: Job) -> Attempt:
     has_lock = await _await_write_lock(job)
     value, is_committing = None, False
     try:
         async with AsyncExitStack() as transaction:
             await _begin(job, has_lock, transaction)
-            value = await job.body()
-            if not job.driver.in_transaction:
-                raise sqlite3.ProgrammingError("the function of a transaction() must not commit or roll back: "
-                                               "return, or raise an exception")
+            value = await _run_body(job, has_lock)
             is_committing = True
             if job.atomic is None:
                 await job.driver.run("COMMIT")
