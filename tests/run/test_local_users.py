@@ -219,7 +219,9 @@ def test_a_pause_record_that_was_cut_short_is_refused(box):
 
 def test_too_little_address_space_fails_once(box):
     m = machine(box, "m")
-    done = m.attempt("sh", "-c", 'ulimit -v 300000; exec "$@"', "sh", tool.DUST, "run", "--data", "data", "--bind",
-                     m.address, "--", "true")
+
+    # Each of glibc's arenas reserves 64 MiB, and the timing of the threads would decide how many there are.
+    limited = 'ulimit -v 220000; MALLOC_ARENA_MAX=1 exec "$@"'
+    done = m.attempt("sh", "-c", limited, "sh", tool.DUST, "run", "--data", "data", "--bind", m.address, "--", "true")
     assert done.returncode == 1 and "ulimit -v" in done.stderr and done.stderr.count("was not started") == 1
     assert done.stderr.count("cannot map") <= 6  # the store may be tried again while dust stops, with two lines each

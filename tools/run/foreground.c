@@ -165,7 +165,8 @@ static int start_host(struct foreground *s)
     s->host_result = HOST_RUNNING;
     if (thread_begin(&thread, run_host, s) != 0) {
         s->host_result = host_stop();
-        return complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
+        return complain(
+            EXIT_FAILED, "cannot start a thread: out of memory or processes. Check `ulimit -v` and `ulimit -u`");
     }
     pthread_detach(thread);
     return EXIT_OK;
@@ -222,7 +223,8 @@ static int start_host_or_go_on(struct foreground *s)
     s->join_result = JOINING;
     if (thread_begin(&thread, join, s) != 0) {
         s->join_result = EXIT_FAILED;
-        return complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
+        return complain(
+            EXIT_FAILED, "cannot start a thread: out of memory or processes. Check `ulimit -v` and `ulimit -u`");
     }
     pthread_detach(thread);
     while (s->join_result == JOINING) {

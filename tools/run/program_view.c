@@ -59,7 +59,7 @@ void program_view_launch(
 
     /* With nobody to answer its trapped calls, the program cannot run. */
     if (listener >= 0 && v->server == NULL) {
-        complain(EXIT_FAILED, "cannot start a thread: out of memory or processes");
+        complain(EXIT_FAILED, "cannot start a thread: out of memory or processes. Check `ulimit -v` and `ulimit -u`");
         launcher_signal(v->launcher, SIGKILL);
     }
     signals_launched(v->first);
