@@ -69,12 +69,12 @@ void objects_index(struct db_objects *all, struct db_object **room)
     for (size_t i = 0; i < all->n; i++) {
         room[i] = &all->at[i];
     }
-    qsort((void *)room, all->n, sizeof *room, compare_names);
+    qsort((void *)room, all->n, sizeof(struct db_object *), compare_names);
 }
 
 static int add_index(struct db_objects *all, struct err *e)
 {
-    struct db_object **room = (struct db_object **)calloc(all->n + 1, sizeof *room);
+    struct db_object **room = (struct db_object **)calloc(all->n + 1, sizeof(struct db_object *));
 
     if (room == NULL) {
         return out_of_memory(e);
@@ -93,7 +93,7 @@ static struct db_object *find(const struct db_objects *all, const char *name, bo
         return NULL;
     }
     found = (struct db_object *const *)bsearch(
-        (const void *)&key, (const void *)all->by_name, all->n, sizeof *all->by_name, compare_names);
+        (const void *)&key, (const void *)all->by_name, all->n, sizeof(struct db_object *), compare_names);
     return found != NULL ? *found : NULL;
 }
 

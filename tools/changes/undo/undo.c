@@ -375,7 +375,8 @@ static struct db_objects foresee_objects(struct attempt *a)
 {
     const struct db_objects *old = &a->set->to;
     struct db_objects now = {.at = attempt_alloc(a, (a->live.n + old->n) * sizeof *now.at)};
-    struct db_object **by_name = (struct db_object **)attempt_alloc(a, (a->live.n + old->n) * sizeof *by_name);
+    struct db_object **by_name =
+        (struct db_object **)attempt_alloc(a, (a->live.n + old->n) * sizeof(struct db_object *));
 
     for (size_t i = 0; now.at != NULL && i < a->live.n; i++) {
         if (!is_dropped(a, &a->live.at[i])) {
