@@ -284,7 +284,7 @@ KUBERNETES = {"DUST_SERVICE_HOST": "127.0.0.1", "DUST_SERVICE_PORT": "4001", "DU
 
 
 @pytest.mark.parametrize("name, advice", [
-    ("DUST_JION", "DUST_JOIN?"), ("DUST_KEY", "DUST_KEYFILE?"), ("DUST_ELECTION_TIMEOUT", "DUST_ELECTION?"),
+    ("DUST_JION", "DUST_JOIN?"), ("DUST_KEY_FILE", "DUST_KEYFILE?"), ("DUST_ELECTION_TIMEOUT", "DUST_ELECTION?"),
     ("dust_bind", "DUST_BIND?"), ("DUST_PORT", "--help"), ("DUST_PEERS", "--help")])
 def test_a_misspelled_variable_gets_one_warning(box, name, advice):
     env = {**KUBERNETES, name: "hidden"}
