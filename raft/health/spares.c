@@ -256,7 +256,7 @@ bool spares_relieve(struct node *n, raft_id voter)
     const struct raft_server *spare = best_spare(n);
     raft_id id = spare != NULL ? spare->id : 0;
 
-    /* One that is up and has not reported yet will do so in a moment. */
+    /* A spare that is up and has not reported yet will do so in a moment. */
     if (spare == NULL) {
         return true;
     }

@@ -54,9 +54,20 @@ def set_rights(data):
             os.chmod(data / (kind + suffix), mode)
 
 
+def lists_of(path):
+    """Each is read in one call, because dust may remove it at any moment."""
+    found = {}
+    for name in ACCESS, DEFAULT:
+        try:
+            found[name] = os.getxattr(path, name)
+        except OSError as error:
+            if error.errno != errno.ENODATA:
+                raise
+    return found
+
+
 def rights(data, names=(*NAMES, "inheriting")):
-    return {path.name: (oct(path.stat().st_mode), path.stat().st_gid,
-                        {name: os.getxattr(path, name) for name in os.listxattr(path) if name in (ACCESS, DEFAULT)})
+    return {path.name: (oct(path.stat().st_mode), path.stat().st_gid, lists_of(path))
             for path in (data / name for name in names) if path.exists()}
 
 
