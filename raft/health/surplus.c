@@ -28,7 +28,7 @@ static bool is_leaving(const struct node *n, const struct raft_server *server)
         return true;
     }
 
-    /* The connection of a process that was killed closes at once. The wait is for one that is only being renewed. */
+    /* The connection of a process that was killed closes at once. The wait allows for a reconnect. */
     if (node_is_leader(n) && server->id != n->self.id && !peers_connected(n->peers, node_address(n, server)) &&
         surplus_silence_ms(n, server) >= n->raft.election_timeout / 2) {
         return true;
@@ -40,8 +40,8 @@ static bool is_leaving(const struct node *n, const struct raft_server *server)
 
 /* ---- on the leader ---- */
 
-/* Is `a` the better one to demote? One that does not answer is, then one that is stopping. The leader comes last, because
- * it has to hand over first. */
+/* Should `a` be demoted before `b`? Voters that do not answer go first, and then those that are stopping. The leader
+ * goes last, because it has to hand over first. */
 static bool goes_before(const struct node *n, const struct raft_server *a, const struct raft_server *b)
 {
     if (b == NULL) {

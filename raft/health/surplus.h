@@ -14,7 +14,7 @@
  *   - A voter that does not answer goes before one that does, so the change keeps a majority up.
  *
  * Failure cases
- *   - The leader changes between the mark and the demotion: the next one judges anew, and clears the mark of a voter.
+ *   - The leader changes between the mark and the demotion: the next one decides again, and clears the mark of a voter.
  *   - A member that returns or joins stops during its promotion: the others can commit that without it.
  *   - A member was only slow or cut off: it is promoted as soon as it has caught up.
  *   - Half of the voters fail before one is demoted: no majority is left to demote them, as in any Raft cluster. A killed

@@ -509,8 +509,8 @@ static bool is_staying(const struct node *n, const struct raft_server *s)
     return change_answers_now(n, s) && !health_table_has(n, s->id, HEALTH_STOPPING);
 }
 
-/* With two of three voters up, a fourth could be agreed on only with its own vote. If it stopped just then, nothing could
- * be committed any more. So the voter that is down goes first, and the other two agree on both steps. */
+/* With two of three voters up, promoting a fourth could commit only with its own vote. If it stopped just then, nothing could
+ * be committed any more. So the voter that is down goes first, and the other two commit both steps. */
 static bool make_way(struct node *n)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
