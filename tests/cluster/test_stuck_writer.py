@@ -1,4 +1,5 @@
 """A writer that keeps others waiting is named, and loses the write lock with an error that says why."""
+import os
 import sqlite3
 
 import pytest
@@ -54,6 +55,32 @@ def test_a_backup_into_a_member_waits_as_a_statement_does(start):
     wait_until("it waits", lambda: "writers are waiting" in str(member.sql("SELECT * FROM dust_status", conn="status")))
     holder.sql("ROLLBACK")
     assert waiter.get(backup) == [sqlite3.SQLITE_DONE]
+
+
+@pytest.mark.parametrize("way", ["vacuum", "attached"])
+def test_so_does_a_write_that_the_hook_cannot_place(box, way):
+    """It has no busy timeout. A write lease that is free can be as slow to come on a busy machine as this one."""
+    for name in "ab":
+        os.mkdir(box.path(name))
+    holder, waiter = (box.member(name, path=box.path(name + "/app.db")) for name in "ab")
+    waiter.join(holder.create())
+    added = {m: f"file:{box.path(m.name + '/added.db')}?member={m.path}" for m in (holder, waiter)}
+    for m in holder, waiter:
+        m.open(added[m], conn="added", uri=True)
+    source = box.path("plain.db") if way == "vacuum" else waiter.path
+    waiter.open("file:" + source, conn="source", uri=True, timeout=0)
+    if way == "vacuum":
+        waiter.sql("CREATE TABLE t(x)", conn="source")
+    else:
+        waiter.sql("ATTACH ? AS added", added[waiter], conn="source")
+    holder.sql("BEGIN IMMEDIATE", conn="added")
+    sql = f"VACUUM INTO '{added[waiter]}'" if way == "vacuum" else "CREATE TABLE added.t(x)"
+    write = waiter.start("sql", conn="source", sql=sql, params=[])
+    wait_until("it has waited", lambda: write.done() or "writers are waiting" in str(holder.sql(
+        "SELECT * FROM dust_status", conn="added")))
+    holder.sql("ROLLBACK", conn="added")
+    waiter.get(write)
+    assert holder.sql("SELECT count(*) FROM t", conn="added") == [(0,)]
 
 
 @pytest.mark.parametrize("option", ["idle_timeout", "lock_timeout"])

@@ -327,10 +327,12 @@ static const char *no_turn(int code)
     }
 }
 
-/* Only a backup into this database writes without a statement, so that no hook can wait for it. */
-static bool is_backup_into(const struct dfile *f)
+/* Is this a write for which no hook can have waited? A backup into this database has no statement, VACUUM INTO opens its
+ * target only after the hook, and the hook cannot tell to which of several members a statement writes. */
+static bool is_unknown_to_hook(const struct dfile *f)
 {
-    return f->conn != NULL && !statements_any_is_running(f->lib, f->conn);
+    return f->conn != NULL && (!statements_any_is_running(f->lib, f->conn) || statements_vacuum_is_running(f->lib, f->conn) ||
+                                  f->next != NULL || f->lib->host->files_of(f->lib, f->conn) != f);
 }
 
 /* Will SQLite try again when it is told that the database is locked? Without a busy handler it does not, and nobody
@@ -341,7 +343,7 @@ static bool comes_back(struct dfile *f)
     if (file_in_transaction(f)) {
         return false;
     }
-    if ((!f->hooked && !is_backup_into(f)) || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
+    if ((!f->hooked && !is_unknown_to_hook(f)) || f->busy == NULL || f->in_vain) { /* in vain: the hook gives the place up when the statement ends */
         return true;
     }
     f->waits = f->waits || f->busy(f->busy_arg) != 0;

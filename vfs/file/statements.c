@@ -5,6 +5,8 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "vfs/util/first_word.h"
+
 static bool is_running(const sqlite3_api_routines *api, sqlite3 *conn, bool queries_only)
 {
     for (sqlite3_stmt *s = api->next_stmt(conn, NULL); s != NULL; s = api->next_stmt(conn, s)) {
@@ -51,6 +53,16 @@ bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
 {
     for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
         if (lib->api->stmt_busy(s) && !lib->api->stmt_readonly(s)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+bool statements_vacuum_is_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
+        if (lib->api->stmt_busy(s) && lib->api->sql(s) != NULL && first_word_is(lib->api->sql(s), "VACUUM")) {
             return true;
         }
     }

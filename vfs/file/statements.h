@@ -23,6 +23,8 @@ bool statements_query_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 /* A statement that may write, or a BLOB that is open for writing. */
 bool statements_write_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
+bool statements_vacuum_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
+
 /* Is SQLite preparing a query, while no statement is running? */
 bool statements_only_prepare_query(const struct sqlite_lib *lib, sqlite3 *conn);
 
