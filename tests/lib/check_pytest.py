@@ -65,6 +65,12 @@ def _with_tmpfs(build: Build, argv: list[str]) -> list[str]:
     return ["unshare", "--mount", "sh", "-c", mount, str(folder), *argv, f"--tmpfs={folder}"]
 
 
+def _summary(message: str) -> str:
+    """The first line. A long one often begins with a command and ends with the cause, so its middle is left out."""
+    line = message.partition("\n")[0]
+    return line if len(line) <= 450 else f"{line[:150]} ... {line[-300:]}"
+
+
 def read_report(build: str, report: Path) -> Iterator[Result]:
     """pytest writes two elements for a test that fails both in its call and in its teardown, and then only the second
     has the properties. If a worker dies, its test has none."""
@@ -77,7 +83,7 @@ def read_report(build: str, report: Path) -> Iterator[Result]:
                         missed_bound=properties.get("missed_bound") == "True",
                         is_seeded=properties.get("is_seeded") == "True")
         place = "" if result.test else f"{element.get('classname')}.{element.get('name')}: "
-        result.failures = [place + error.get("message", "").partition("\n")[0][:300] for error in errors]
+        result.failures = [place + _summary(error.get("message", "")) for error in errors]
         result.output = "\n".join(error.text or "" for error in errors)
         if errors:
             result.output += "".join(part.text or "" for part in element.findall("system-out"))
