@@ -29,6 +29,7 @@
 #include "ext/util/sqlite_api.h"
 #include "vfs/file/broken.h"
 #include "vfs/file/file.h"
+#include "vfs/file/snapshot_vfs.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define OLDEST_SQLITE 3031000
@@ -152,6 +153,9 @@ static int on_open(sqlite3 *db, char **error, const sqlite3_api_routines *api)
     struct conn *c;
     int rc;
 
+    if (snapshot_vfs_is_connecting()) {
+        return SQLITE_OK;
+    }
     if (api_check(api, error) != SQLITE_OK) {
         return SQLITE_ERROR;
     }

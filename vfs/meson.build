@@ -123,6 +123,7 @@ dustvfs_sources = files(
   'file/seal.c',
   'file/joint.c',
   'file/shell_hint.c',
+  'file/snapshot_vfs.c',
   'file/speculation.c',
   'file/sqltext.c',
   'file/statements.c',

@@ -23,8 +23,10 @@
 #include "ext/conn/attached.h"
 #include "ext/conn/auto_mode.h"
 #include "ext/conn/checkpoint_pragma.h"
+#include "ext/conn/early_rows.h"
 #include "ext/conn/last_failure.h"
 #include "ext/conn/lost_transaction.h"
+#include "ext/conn/private_conn.h"
 #include "ext/conn/program_trace.h"
 #include "ext/conn/queries.h"
 #include "ext/conn/savepoint.h"
@@ -88,8 +90,10 @@ void conn_forget(struct conn *c)
 void conns_forked(void)
 {
     pthread_mutex_init(&conns.mutex, NULL);
+    private_conns_forked();
     for (unsigned i = 0; i < POINTER_LISTS; i++) {
         for (struct conn *c = conns.lists[i]; c != NULL; c = c->next) {
+            early_rows_forked(c);
             for (struct dfile *f = c->files; f != NULL; f = f->next) {
                 file_forked(f);
             }
@@ -390,6 +394,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     if (c->inside || f == NULL || sql == NULL) { /* no text: an inner statement's, for which there was no room */
         return;
     }
+    early_rows_statement(c, stmt);
     for (struct dfile *g = f; g != NULL; g = g->next) {
         if (g->naming_wal) {
             return; /* dust's own statement */
@@ -430,11 +435,12 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     writes_here = !reads_only && f->next == NULL && !writes_elsewhere(c, f, sql);
     if (rows && reads_only) {
         lock_before_query(c, stmt, sql);
+        early_rows_offer(c, stmt);
     }
     if (rows && (!writes_here || may_be_pragma(sql, "pragma"))) {
         queries_begin(c, stmt, sql);
     } else {
-        queries_begin_write(c, stmt);
+        queries_begin_write(c, stmt, sql);
         answers_begin(c, stmt, sql);
     }
     if (!writes_here || c->writer != NULL) {
@@ -462,6 +468,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 static void on_end(struct conn *c, sqlite3_stmt *stmt)
 {
     if (!c->inside) {
+        early_rows_end(c, stmt);
         answers_end(c, stmt);
         end_savepoint(c);
         lost_transaction_check(c, stmt);
@@ -510,6 +517,7 @@ static int on_trace(unsigned event, void *ctx, void *p, void *x)
     case SQLITE_TRACE_ROW:
         if (!c->inside && c->rows_reasons != 0) {
             queries_row(c, p);
+            early_rows_row(c, p);
             auto_mode_row(c, p);
         }
         break;
@@ -595,6 +603,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
     if (c == NULL) {
         return;
     }
+    early_rows_closing(c, f);
     if (f == c->locks.file) {
         c->locks.end(c);
     }
@@ -605,7 +614,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
         }
     }
     if (c->files == NULL) {
-        c->writer = c->locker = c->unguarded = c->interrupted = c->answering = NULL;
+        c->writer = c->locker = c->unguarded = c->interrupted = c->answering = c->offered = NULL;
         if (!c->end_told) { /* nothing else would forget it: it was open before dust was loaded, say */
             if (c->hooked) {
                 program_trace_restore(c);

@@ -8,7 +8,7 @@
 #include "vfs/file/file.h"
 
 /* Why the statement hook is told of each row. That costs time, so it is off while there is no reason. */
-enum rows_reason { ROWS_FOR_AUTO_MODE = 1, ROWS_FOR_RETURNING = 2 };
+enum rows_reason { ROWS_FOR_AUTO_MODE = 1, ROWS_FOR_RETURNING = 2, ROWS_FOR_EARLY_ROWS = 4 };
 
 /* From where a statement is being run again, to replace its result (answers.h). */
 enum second_run { SECOND_RUN_NONE, SECOND_RUN_IN_HOOK, SECOND_RUN_AFTER_STEP };
@@ -45,7 +45,9 @@ struct conn {
     void *release;    /* likewise, one that may be a RELEASE */
     void *interrupted; /* likewise, the query whose wait for a commit has failed (queries.h) */
     void *answering;   /* likewise, the statement that waits if it changes nothing (answers.h) */
-    int total_changes; /* of the connection, when that began */
+    void *offered;     /* likewise, the query that may be compared instead of waiting (early_rows.h) */
+    struct early_rows *early_rows; /* NULL until it is needed */
+    int total_changes; /* of the connection, when `answering` began */
     enum second_run second_run;
     struct program_trace program_trace;
     struct conn_locks locks;

@@ -54,6 +54,32 @@ static bool can_replace_results(const sqlite3_api_routines *api, sqlite3 *db)
     return runs.n_commits == 2 && rc == SQLITE_OK;
 }
 
+static int count_row(unsigned event, void *count, void *stmt, void *unused)
+{
+    (void)event;
+    (void)stmt;
+    (void)unused;
+    ++*(unsigned *)count;
+    return 0;
+}
+
+/* Is the trace hook told of a row when a BLOB is opened? */
+static bool reports_blobs(const sqlite3_api_routines *api, sqlite3 *db)
+{
+    sqlite3_blob *blob = NULL;
+    unsigned n_rows = 0;
+
+    if (api->trace_v2 == NULL || api->blob_open == NULL ||
+        api->exec(db, "CREATE TABLE b AS SELECT x'00' AS x", NULL, NULL, NULL) != SQLITE_OK) {
+        return false;
+    }
+    api->trace_v2(db, SQLITE_TRACE_ROW, count_row, &n_rows);
+    api->blob_open(db, "main", "b", "x", 1, 0, &blob);
+    api->trace_v2(db, 0, NULL, NULL);
+    api->blob_close(blob);
+    return n_rows == 1;
+}
+
 void probes_run(struct sqlite_lib *lib)
 {
     static atomic_flag is_running = ATOMIC_FLAG_INIT;
@@ -65,6 +91,7 @@ void probes_run(struct sqlite_lib *lib)
     }
     if (lib->api->open_v2(":memory:", &db, flags, NULL) == SQLITE_OK) {
         lib->can_replace_results = can_replace_results(lib->api, db);
+        lib->reports_blobs = reports_blobs(lib->api, db);
         interrupt_learn(lib, db);
         lib->is_probed = true;
     }

@@ -44,12 +44,17 @@ void queries_begin_nested(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
 }
 
-void queries_begin_write(struct conn *c, sqlite3_stmt *stmt)
+void queries_begin_write(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     c->unguarded = stmt;
     conn_trace_rows(c, ROWS_FOR_RETURNING, c->lib->api->column_count(stmt) > 0);
     for (struct dfile *f = c->files; f != NULL; f = f->next) {
         speculation_begin_write(f);
+
+        /* An unfinished query that has not waited (early_rows.h) could show what this statement makes of its pages. */
+        if (!f->speculation.in_write && !c->lib->api->stmt_readonly(stmt)) {
+            wait_for_commit(c, f, stmt, sql);
+        }
     }
 }
 

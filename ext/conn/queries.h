@@ -18,7 +18,7 @@ void queries_begin(struct conn *c, sqlite3_stmt *stmt, const char *sql);
 void queries_begin_nested(struct conn *c, sqlite3_stmt *stmt, const char *sql);
 
 /* A statement begins that returns no rows, or only those of RETURNING. */
-void queries_begin_write(struct conn *c, sqlite3_stmt *stmt);
+void queries_begin_write(struct conn *c, sqlite3_stmt *stmt, const char *sql);
 
 /* Any statement stands on a row. One with RETURNING has made all its changes by then, and what is read from now on may be
  * read by the program, through a BLOB handle. */

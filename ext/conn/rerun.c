@@ -6,15 +6,13 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "ext/conn/listing.h"
 #include "vfs/util/array.h"
-#include "vfs/util/text_match.h"
 
 #define ROWS_MAX_BYTES 32768u
 #define ROWS_FIRST_BYTES 256u
 #define VALUE_HEAD_BYTES 5u
 #define PARAMETERS_MAX 100
-
-enum { EXPLAIN_OPCODE = 1, EXPLAIN_P1 = 2, EXPLAIN_P4 = 5 }; /* columns of an EXPLAIN listing */
 
 /* ---- rows ---- */
 
@@ -177,6 +175,43 @@ static bool skip_equal_row(const sqlite3_api_routines *api, const struct rerun *
     return is_equal;
 }
 
+static void skip_row(const struct rerun *r, size_t *at, int n_columns)
+{
+    for (int i = 0; i < n_columns; i++) {
+        uint32_t n;
+
+        memcpy(&n, r->rows + *at + 1, sizeof n);
+        *at += VALUE_HEAD_BYTES + n;
+    }
+}
+
+bool rerun_find_row(struct sqlite_lib *lib, const struct rerun *r, size_t *at, sqlite3_stmt *stmt)
+{
+    while (*at < r->n_bytes) {
+        size_t end = *at;
+
+        if (skip_equal_row(lib->api, r, &end, stmt)) {
+            *at = end;
+            return true;
+        }
+        skip_row(r, at, r->n_columns);
+    }
+    return false;
+}
+
+bool rerun_record(struct sqlite_lib *lib, struct rerun *r, sqlite3_stmt *stmt)
+{
+    int rc = SQLITE_ROW;
+
+    while (r->sql != NULL && (rc = lib->api->step(stmt)) == SQLITE_ROW) {
+        rerun_row(lib, r, stmt);
+    }
+    r->is_whole = true;
+    r->n_columns = lib->api->column_count(stmt);
+    lib->api->reset(stmt);
+    return rc == SQLITE_DONE;
+}
+
 bool rerun_gives_same_rows(struct sqlite_lib *lib, const struct rerun *r, sqlite3_stmt *stmt, uint32_t *n_operations)
 {
     uint32_t before = count_operations(lib->api, stmt);
@@ -209,8 +244,26 @@ static bool bind_blob(const sqlite3_api_routines *api, sqlite3_stmt *stmt, int i
     return api->bind_blob64(stmt, index, bytes, n, api->free) == SQLITE_OK;
 }
 
+/* `quoted` follows the opening quote. Returns what follows the closing one, or NULL. */
+static const char *bind_text(const sqlite3_api_routines *api, sqlite3_stmt *stmt, int index, const char *quoted)
+{
+    char *text = api->malloc64(strlen(quoted) + 1);
+    int n = 0;
+
+    while (text != NULL && *quoted != '\0' && (quoted[0] != '\'' || quoted[1] == '\'')) {
+        text[n++] = *quoted;
+        quoted += *quoted == '\'' ? 2 : 1;
+    }
+    if (text == NULL || *quoted == '\0') {
+        api->free(text);
+        return NULL;
+    }
+    return api->bind_text(stmt, index, text, n, api->free) == SQLITE_OK ? quoted + 1 : NULL;
+}
+
 /* Binds the literal at `text`, and returns what follows it. NULL: it is of another type. */
-static const char *bind_literal(const sqlite3_api_routines *api, sqlite3_stmt *stmt, int index, const char *text)
+static const char *bind_literal(
+    const sqlite3_api_routines *api, sqlite3_stmt *stmt, int index, const char *text, bool takes_text)
 {
     char *end;
     long long number = strtoll(text, &end, 10);
@@ -222,6 +275,9 @@ static const char *bind_literal(const sqlite3_api_routines *api, sqlite3_stmt *s
         size_t n = strcspn(text + 2, "'");
 
         return text[2 + n] == '\'' && bind_blob(api, stmt, index, text + 2, n) ? text + n + 3 : NULL;
+    }
+    if (*text == '\'' && takes_text) {
+        return bind_text(api, stmt, index, text + 1);
     }
     return strncmp(text, "NULL", 4) == 0 ? text + 4 : NULL;
 }
@@ -266,7 +322,7 @@ static bool bind_parameters(const sqlite3_api_routines *api, sqlite3_stmt *stmt,
         } else {
             int index = take_parameter(api, stmt, &sql, last);
 
-            expanded = index != 0 ? bind_literal(api, stmt, index, expanded) : NULL;
+            expanded = index != 0 ? bind_literal(api, stmt, index, expanded, r->takes_text) : NULL;
             last = index > last ? index : last;
         }
     }
@@ -283,11 +339,17 @@ static bool bind_copies(const sqlite3_api_routines *api, sqlite3_stmt *stmt, con
     return is_bound;
 }
 
-/* Binds the parameters that the query began with. The program may have cleared them before they were copied, so SQLite's
- * expansion of the new bindings has to give the text that was recorded at the start. */
-static bool bind_as_recorded(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
+static bool bind_all(const sqlite3_api_routines *api, sqlite3_stmt *stmt, const struct rerun *r)
 {
-    bool is_bound = r->n_values > 0 ? bind_copies(api, stmt, r) : bind_parameters(api, stmt, r);
+    return r->n_values > 0 ? bind_copies(api, stmt, r) : bind_parameters(api, stmt, r);
+}
+
+/* The program may have cleared the parameters before they were copied, so SQLite's expansion of the new bindings has to give the
+ * text that was recorded at the start. */
+bool rerun_bind(struct sqlite_lib *lib, sqlite3_stmt *stmt, const struct rerun *r)
+{
+    const sqlite3_api_routines *api = lib->api;
+    bool is_bound = bind_all(api, stmt, r);
     char *expanded = is_bound ? api->expanded_sql(stmt) : NULL;
     bool is_same = expanded != NULL && strcmp(expanded, r->expanded) == 0;
 
@@ -295,46 +357,17 @@ static bool bind_as_recorded(const sqlite3_api_routines *api, sqlite3_stmt *stmt
     return is_same;
 }
 
-/* ---- what the query does ---- */
+/* ---- running it again ---- */
 
-/* May a plain query have the instruction on which this EXPLAIN listing stands? */
-static bool is_plain_instruction(const sqlite3_api_routines *api, sqlite3_stmt *listing)
+uint64_t rerun_listing(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *r)
 {
-    static const char *const aggregates[] = {"count(", "min(", "max(", "sum(", "total(", "avg("};
-    const char *opcode = (const char *)api->column_text(listing, EXPLAIN_OPCODE);
-    const char *operand = (const char *)api->column_text(listing, EXPLAIN_P4);
+    sqlite3_stmt *listing = listing_prepare(lib, db, r->sql);
 
-    if (opcode == NULL || has_prefix(opcode, "Function") || has_prefix(opcode, "PureFunc") ||
-        strcmp(opcode, "VOpen") == 0) {
-        return false;
+    if (listing != NULL && !bind_all(lib->api, listing, r)) {
+        lib->api->finalize(listing);
+        return 0;
     }
-
-    /* The query was recorded on the main database alone. If it uses another now, a temporary table hides a name. */
-    if (strcmp(opcode, "Transaction") == 0) {
-        return api->column_int(listing, EXPLAIN_P1) == 0;
-    }
-    for (size_t i = 0; operand != NULL && i < sizeof aggregates / sizeof aggregates[0]; i++) {
-        if (has_prefix(operand, aggregates[i])) {
-            return true;
-        }
-    }
-    return !has_prefix(opcode, "Agg");
-}
-
-static bool is_plain(const sqlite3_api_routines *api, sqlite3 *db, const char *sql)
-{
-    char *explain = api->mprintf("EXPLAIN %s", sql);
-    sqlite3_stmt *listing = NULL;
-    int rc = explain != NULL ? api->prepare_v2(db, explain, -1, &listing, NULL) : SQLITE_NOMEM;
-
-    if (rc == SQLITE_OK) {
-        do {
-            rc = api->step(listing);
-        } while (rc == SQLITE_ROW && is_plain_instruction(api, listing));
-    }
-    api->finalize(listing);
-    api->free(explain);
-    return rc == SQLITE_DONE;
+    return listing_hash(lib, listing);
 }
 
 sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *r)
@@ -344,7 +377,7 @@ sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct re
     if (r->sql == NULL || lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) != SQLITE_OK || stmt == NULL) {
         return NULL;
     }
-    if (bind_as_recorded(lib->api, stmt, r) && is_plain(lib->api, db, r->sql)) {
+    if (rerun_bind(lib, stmt, r) && listing_hash(lib, listing_prepare(lib, db, r->sql)) != 0) {
         return stmt;
     }
     lib->api->finalize(stmt);

@@ -57,6 +57,9 @@ FINDERS = {
                    r"^E +(AssertionError|assert ).*"),
     "guard": Finder(["product"], lambda _, seed, args: [*PYTHON, ROOT / "tests/archive/worst_days.py", seed, seed],
                     r"^AssertionError: .*(is served, but|was never written|was let in).*"),
+    "early": Finder(["product", "tests/libfaults_preload.so"],
+                    lambda _, seed, args: [*PYTHON, ROOT / "tests/cluster/held_back_model.py", "--first", seed * 10000],
+                    r"^VIOLATION .*"),
     "overtaken": Finder(["tests/test_submit"], lambda build, *_: [build / "tests/test_submit"],
                         r"^\[  FAILED  \] test_\w+"),
 }

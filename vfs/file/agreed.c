@@ -88,6 +88,23 @@ int file_wait_to_show(struct dfile *f)
     return rv == DUST_OK ? rv : file_refuse_to_show(f, rv);
 }
 
+/* A connection that is new, or has not read since the schema changed, finds out from the newest committed version. */
+static bool is_committed_header(struct dfile *f, const uint8_t *lasting)
+{
+    struct snap *committed = &f->speculation.early.committed;
+    uint8_t header[HEADER_SIZE];
+    bool is_same;
+
+    if (committed->seq != 0 || f->upgrade.keeps_snapshot) { /* slot 1 may be in use */
+        return false;
+    }
+    is_same = speculation_pin_committed(f) && committed->n_pages > 0 &&
+              store_read(f->store, committed, 1, 0, sizeof header, header, file_read_base, f) == DUST_OK &&
+              memcmp(lasting, header + HEADER_LASTING, HEADER_LASTING_SIZE) == 0;
+    speculation_unpin_committed(f);
+    return is_same;
+}
+
 /* After a version that has become void, another one may have another schema of the same number: with that of the void one
  * SQLite would take one table for another. And file_read_guarded does not wait for page 1, which every writer reads. */
 int file_header_agreed(struct dfile *f, const uint8_t *page)
@@ -98,7 +115,7 @@ int file_header_agreed(struct dfile *f, const uint8_t *page)
     if (write_is_active(f->write_state)) {
         return SQLITE_OK; /* the transaction's own; SQLite forgets it with that */
     }
-    if (f->snap_ahead && memcmp(lasting, f->lasting, sizeof f->lasting) != 0) {
+    if (f->snap_ahead && memcmp(lasting, f->lasting, sizeof f->lasting) != 0 && !is_committed_header(f, lasting)) {
         rv = file_wait_to_show(f);
     }
     if (rv == DUST_OK) {

@@ -31,7 +31,7 @@ int file_rejoin(struct dfile *f, struct err *e)
     f->has_slot[0] = f->has_slot[1] = false;
     f->peek = NULL;
     f->remote = (struct remote){.link.fd = -1};
-    f->snap = f->next_snap = (struct snap){.seq = 0};
+    f->snap = f->next_snap = f->speculation.early.committed = (struct snap){.seq = 0};
     f->snap_ahead = f->has_turn = f->has_place = f->by_hook = f->before_read = false;
     write_state_forget(f);
     f->layered = (struct layered){.kind = f->layered.kind};

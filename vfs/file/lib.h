@@ -76,6 +76,7 @@ struct sqlite_lib {
     /* What ext/conn/probes.h has found. */
     _Atomic bool is_probed;
     _Atomic bool can_replace_results;  /* see ext/conn/answers.h */
+    _Atomic bool reports_blobs;        /* see ext/conn/early_rows.h */
     _Atomic size_t interrupt_flag_at; /* see interrupt.h */
 };
 

@@ -253,6 +253,7 @@ static int lock_shared(struct dfile *f)
         f->snap_ahead = false;
         f->snap_id = (struct vid){{0}};
         f->speculation.read_seq = 0;
+        f->speculation.early.holds = false;
         if (before_read && f->has_turn && !f->by_hook && !keep_lock_to_read(f)) {
             store_unpin(f->store, &f->snap);
             return waiting_refuse(f);
@@ -622,6 +623,8 @@ void file_unlock(struct dfile *f, int level)
         if (gives_answer) {
             speculation_confirm_answer(f);
         }
+
+        speculation_unpin_committed(f);
 
         /* The write lock is passed on now, so that the next writer need not wait for this statement's answer. */
         end_writing(f);

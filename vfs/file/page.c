@@ -249,6 +249,7 @@ int file_read_guarded(struct dfile *f, uint32_t pgno, uint32_t offset, uint32_t 
         return rc;
     }
     speculation_note(f, seq);
+    speculation_note_page(f, pgno);
     rv = speculation_wait(f, false);
     if (rv == DUST_BUSY && !f->has_turn && !f->snap_ahead && f->last.code == DUST_NOLEADER) {
         return SQLITE_BUSY; /* a query of dust's own tables has read another one too */

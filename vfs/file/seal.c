@@ -357,6 +357,7 @@ static int try_commit(struct dfile *f, const uint8_t before[HEADER_SIZE])
             "cannot commit: this member's database inherited PRAGMA journal_mode=OFF from the main database, so a "
             "failed statement may have left partial changes. Set PRAGMA journal_mode=DELETE on it");
     }
+    speculation_unpin_committed(f);
     if (!store_attached(f->store)) {
         rv = file_take_slot(f, 1);
         if (rv != SQLITE_OK) {

@@ -85,6 +85,61 @@ static int confirm(struct dfile *f)
     return DUST_VOID;
 }
 
+void speculation_note_page(struct dfile *f, uint32_t pgno)
+{
+    struct early_answer *early = &f->speculation.early;
+
+    early->holds = early->holds && page_list_has(&early->pages, pgno);
+}
+
+void speculation_offer_early(struct dfile *f, compare_rows_fn compare, void *ctx)
+{
+    struct early_answer *early = &f->speculation.early;
+
+    early->compare = compare;
+    early->ctx = ctx;
+    early->holds = false;
+}
+
+bool speculation_pin_committed(struct dfile *f)
+{
+    struct snap *committed = &f->speculation.early.committed;
+
+    if (committed->seq == 0) {
+        struct err e;
+
+        f->has_slot[1] = f->has_slot[1] || store_slot_take(f->store, &f->slot[1], &e) == DUST_OK;
+        if (!f->has_slot[1] || !store_slot_is(f->store, f->slot[1], store_owner(f->store))) {
+            return false;
+        }
+        store_pin(f->store, f->slot[1], committed);
+    }
+
+    /* As in is_committed, the mark of an abort is looked at last. */
+    return store_state(f->store) == STORE_LIVE && committed->seq <= f->snap.seq && !store_snap_void(f->store, &f->snap);
+}
+
+void speculation_unpin_committed(struct dfile *f)
+{
+    struct snap *committed = &f->speculation.early.committed;
+
+    if (committed->seq != 0) {
+        store_unpin(f->store, committed);
+    }
+}
+
+static bool may_answer_early(struct dfile *f)
+{
+    struct early_answer *early = &f->speculation.early;
+    compare_rows_fn compare = early->compare;
+
+    if (compare != NULL && !is_committed(f, f->speculation.read_seq)) {
+        early->compare = NULL;
+        early->holds = compare(early->ctx, f);
+    }
+    return early->holds;
+}
+
 /* Holds a read back until the data that it could show the application is committed, and confirmed if the consistency
  * asks for that. */
 int speculation_wait(struct dfile *f, bool whole_snapshot)
@@ -103,12 +158,13 @@ int speculation_wait(struct dfile *f, bool whole_snapshot)
     if (whole_snapshot && (f->snap.seq == 0 || f->snap_ahead)) {
         return file_wait_to_show(f);
     }
-    if (!is_speculative(f) || s->read_seq == 0) {
+    if (!is_speculative(f) || s->read_seq == 0 || may_answer_early(f)) {
         return DUST_OK;
     }
     rv = wait_for_what_was_read(f);
     if (rv == DUST_OK) {
         s->read_seq = 0;
+        speculation_unpin_committed(f);
     }
     return rv;
 }

@@ -15,6 +15,8 @@
  *   unguarded    Pages are handed over at once. A write transaction is in this state while a statement runs that shows
  *                no rows but those of RETURNING, and always with the option speculative_reads.
  *
+ * A guarded query need not wait if a committed version gives the same rows. ext/conn/early_rows.h decides that.
+ *
  * A write that ends without a change waits then, because no commit will confirm its result (ext/conn/answers.h).
  *
  * A snapshot that is taken for a write may begin unconfirmed (confirmation.h). The first wait asks for the confirmation.
@@ -41,7 +43,22 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "vfs/file/page_list.h"
+#include "vfs/store/store.h"
+
 struct dfile;
+
+/* Does the running query give the same rows on `committed` as on the snapshot? If so, it has set `pages`. */
+typedef bool (*compare_rows_fn)(void *ctx, struct dfile *f);
+
+struct early_answer {
+    compare_rows_fn compare; /* is called once, when the query is about to wait; NULL: it just waits */
+    void *ctx;
+    bool holds; /* the rows are the same, as long as the query reads only `pages` */
+    struct page_list pages;
+    struct snap
+        committed; /* in slot 1. It stays the same until the transaction has waited, so that its answers agree. */
+};
 
 struct speculation {
     uint64_t read_seq; /* 0 if it is known to be committed */
@@ -52,6 +69,7 @@ struct speculation {
     bool gives_answer;     /* the running statement's result depends on the data, if it changes nothing */
     bool has_false_answer; /* … and the wait for that data has failed */
     int lock_refusal;      /* the SQLite code for every new lock, while such a result is replaced; else SQLITE_OK */
+    struct early_answer early;
 };
 
 /* Is the next snapshot one for a write, whose commit is checked against its parent? */
@@ -62,6 +80,18 @@ bool speculation_may_wait(const struct dfile *f);
 
 /* SQLite has read a page that version `seq` changed last. */
 void speculation_note(struct dfile *f, uint64_t seq);
+
+/* SQLite reads this page for the running statement. */
+void speculation_note_page(struct dfile *f, uint32_t pgno);
+
+/* Sets the comparison for the query that begins. NULL takes it back, and what it has found. */
+void speculation_offer_early(struct dfile *f, compare_rows_fn compare, void *ctx);
+
+/* Holds a committed version from which the snapshot descends, unless one is held. False: that cannot be done. */
+bool speculation_pin_committed(struct dfile *f);
+
+/* Call it before slot 1 is used for anything else, and when the transaction ends. */
+void speculation_unpin_committed(struct dfile *f);
 
 /* Unless the transaction is unguarded, waits until what it has read is committed, or its whole snapshot. Returns
  * DUST_OK, DUST_VOID or DUST_BUSY, and records the error. */

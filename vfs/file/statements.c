@@ -32,6 +32,22 @@ unsigned statements_count_running(const struct sqlite_lib *lib, sqlite3 *conn)
     return count;
 }
 
+sqlite3_stmt *statements_only_running(const struct sqlite_lib *lib, sqlite3 *conn)
+{
+    sqlite3_stmt *found = NULL;
+
+    for (sqlite3_stmt *s = lib->api->next_stmt(conn, NULL); s != NULL; s = lib->api->next_stmt(conn, s)) {
+        if (!lib->api->stmt_busy(s)) {
+            continue;
+        }
+        if (found != NULL) {
+            return NULL;
+        }
+        found = s;
+    }
+    return found;
+}
+
 uint64_t statements_fingerprint(const struct sqlite_lib *lib, sqlite3 *conn, const sqlite3_stmt *except)
 {
     uint64_t sum = 0;

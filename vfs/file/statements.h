@@ -13,6 +13,9 @@
 bool statements_any_is_running(const struct sqlite_lib *lib, sqlite3 *conn);
 unsigned statements_count_running(const struct sqlite_lib *lib, sqlite3 *conn);
 
+/* NULL if none is running, or several are. */
+sqlite3_stmt *statements_only_running(const struct sqlite_lib *lib, sqlite3 *conn);
+
 /* A number that stands for the present runs of the statements but `except`; 0 if none is running. It leaves out open
  * BLOBs, which are statements without SQL text. */
 uint64_t statements_fingerprint(const struct sqlite_lib *lib, sqlite3 *conn, const sqlite3_stmt *except);

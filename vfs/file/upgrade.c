@@ -212,6 +212,8 @@ bool upgrade_try(struct dfile *f)
         return false;
     }
 
+    speculation_unpin_committed(f);
+
     /* The old snapshot stays pinned in the other slot, for the comparison and for upgrade_cancel. */
     f->upgrade.old = f->snap;
     swap_slots(f);

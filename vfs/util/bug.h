@@ -25,6 +25,7 @@
 #define BUG_MAPPED 20    /* a flush waits only for the changes that the kernel has reported */
 #define BUG_UNCOVERED 21 /* a default read goes on without a read lease */
 #define BUG_ANSWER 22    /* a write that has changed nothing does not wait for what it has read */
+#define BUG_EARLY 23     /* a query goes on although its rows differ from those of the committed version */
 
 #ifndef DUST_BUG
 #define DUST_BUG 0
