@@ -8,6 +8,7 @@ import json
 import mmap
 import os
 import random
+import re
 import shutil
 import signal
 import socket
@@ -16,6 +17,7 @@ import sys
 import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 from unittest import mock
 from xml.etree import ElementTree
@@ -32,9 +34,12 @@ sys.path.append(str(BENCHMARK))
 
 # The default of these modules is build/, which the check may still be compiling.
 with mock.patch.dict(os.environ, DUST_BUILD=BUILD):
+    import everyday
     import flushes
     import hosting
+    import litestream
     import over_http
+    import peers
     import postgres
     import relay
     import served
@@ -118,6 +123,19 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
             postgres.Pgbench(server, dataclasses.replace(workload, statements=(workloads.INSERT,)), 4).measure(0.2)
 
 
+@needs_postgres
+def test_every_transaction_inserts_a_new_id(reachable_path):
+    workload = workloads.WORKLOADS["look-insert"]
+    with contextlib.ExitStack() as stack:
+        cluster = workloads.start_cluster(stack, reachable_path, 0)
+        for case in [workloads.Case(cluster, workload, [2, 2]),
+                     postgres.Pgbench(postgres.Postgres(stack, reachable_path, 0, 4), workload, 4)]:
+            case.measure(0.2)
+            case.measure(0.2)
+            assert case.samples.failures == 0
+            assert workloads.totals(case.system)[0].events > 0
+
+
 @pytest.mark.parametrize("arguments, measurements", [
     (["placement", "--writers", 6], 5 + 2),
     (["lock"], 12),
@@ -131,8 +149,10 @@ def test_every_copy_of_postgres_is_checked(reachable_path):
     (["--against", LIB, "--parts", "members,create", "--databases", 20, "--writers", 6], 4 + 1),
     (["http"], 3),
     (["--static", os.path.join(BUILD, "dust"), "--writers", 2], 4),
+    (["everyday", "--megabytes", 1], 8),
+    (["files", "--megabytes", 1, "--databases", 20], 2 + 2),
 ], ids=["placement", "lock", "reads", "leases", "failover", "vacuum", "databases", "changes", "against",
-        "against-parts", "http", "static"])
+        "against-parts", "http", "static", "everyday", "files"])
 def test_group_reports_its_figures(tmp_path, arguments, measurements):
     assert len(measure(tmp_path, *arguments)["measurements"]) == measurements
 
@@ -180,6 +200,34 @@ def test_uploads(tmp_path):
     result = measure(tmp_path, "uploads", "--megabytes", 1, "--databases", 20)
     assert [len(table) for table in result["tables"]] == [4, 4]
     assert "A file of 2 MiB" in result["text"] and "is on all members" in result["text"]
+
+
+def test_peers_are_measured_or_left_out(tmp_path):
+    result = measure(tmp_path, "peers", "--writers", 2)
+    heading, *rows = result["tables"][0]
+    assert [row[0] for row in rows] == ["1 client", "2 clients"]
+    for name, (program, _) in peers.PEERS.items():
+        has_column = any(re.fullmatch(rf"{name} \d+\.\d+\S*", column) for column in heading)
+        assert has_column == bool(shutil.which(program))
+        assert (f"{name} is left out" in result["text"]) != has_column
+
+
+def test_litestream_is_measured_or_left_out(tmp_path):
+    result = measure(tmp_path, "litestream", "--megabytes", 1)
+    heading, *rows = result["tables"][0]
+    assert len(rows) == 5
+    assert ("Litestream is left out" in result["text"]) != bool(re.fullmatch(r"Litestream \d+\.\d+\S*", heading[-1]))
+
+
+def test_wrong_data_in_a_member_or_an_archive_is_noticed(tmp_path):
+    archiver = litestream.Archiver("dust", everyday.DUST, "")
+    with contextlib.ExitStack() as stack:
+        path = workloads.start_cluster(stack, tmp_path, 0, members=1).path(0)
+        everyday.command_seconds(*archiver.follow(path, tmp_path / "archive", once=True))
+        for check in partial(everyday.expect_value, path), partial(archiver.restore_seconds, tmp_path / "archive"):
+            check("SELECT count(*) FROM tills", "11")
+            with pytest.raises(systems.Failed, match="wrong data"):
+                check("SELECT count(*) FROM tills", "12")
 
 
 def test_all_fills_a_page_with_only_the_groups_that_it_shows(tmp_path):

@@ -1,4 +1,4 @@
-"""Compares the speed of dust with plain SQLite, PostgreSQL and etcd, on the same disk and in the same run.
+"""Compares the speed of dust with plain SQLite, PostgreSQL and other peers, on the same disk and in the same run.
 
 The systems take turns, so that a passing load on the machine affects all of them alike. A figure is the median of the
 repetitions, followed by their range. After each measurement, the data of every member is checked. All members, servers
@@ -6,6 +6,7 @@ and clients share this machine, unlike in production. docs/performance.md has th
 
 groups (default: transactions and reads):
   applications  Gitea and Django under `dust run --data`, on a plain directory and on PostgreSQL, at 0.5 and 5 ms
+  everyday      a connection for each request, a commit for each row, `dust exec`, and the first start with 256 MiB
   transactions  dust, PostgreSQL and plain SQLite, on loopback, with a 5 ms round trip and with flushes of 3 ms
   placement     writers on the leader, on all members, on a follower and in client processes
   lock          transactions that change nothing, and transactions=auto with a transaction for each request
@@ -13,15 +14,18 @@ groups (default: transactions and reads):
   leases        writers while every member has a reader, and while one of those members is killed or paused
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, always on loopback
+  peers         inserts over HTTP into dust, etcd and dqlite
   failover      the pause in commits when the leader is killed
   recovery      how soon writers are back after one fault, compared with etcd
   vacuum        the time, disk space and memory of VACUUM of 256 MiB
   archive       writers with and without an archive on MinIO; the time and memory to archive and restore 256 MiB
+  litestream    the archive's lag, processor time and restore, compared with Litestream
   builtin       a program under `dust run --builtin-sqlite`: commits, memory, reads, Node requests and restarts
   databases     the cost of 100 and 1,000 databases in a member; 16 writers on 16 databases and on one
   changes       the change feed: its rate, delay and memory, and what it costs the writers
   uploads       `dust run --files`: commits, a file of twice --megabytes, a takeover with 20 times --databases files
-  all           all of the above, in about 30 minutes; with --page, those that the page shows
+  files         `dust run --data`: unpacking, an upload beside 100 times --databases files, the processor time of one
+  all           all of the above, in about 40 minutes; with --page, those that the page shows
   against       writers on the leader and on all members, and point reads, compared with what --against names
   static        commits through the static command that --static names, compared with the ordinary command
 """
@@ -43,8 +47,12 @@ import bars
 import builtin
 import change_feed
 import databases
+import everyday
+import files
 import leases
+import litestream
 import over_http
+import peers
 import reads
 import recovery
 import site_loads
@@ -78,6 +86,7 @@ def machine(opt: argparse.Namespace, folder: str) -> Report:
 GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "machine": machine,
     "applications": site_loads.measure,
+    "everyday": everyday.measure,
     "transactions": transactions.transactions,
     "placement": transactions.placement,
     "lock": transactions.lock,
@@ -85,14 +94,17 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "leases": leases.measure,
     "django": web.measure,
     "http": over_http.measure,
+    "peers": peers.measure,
     "failover": transactions.failover,
     "recovery": recovery.measure,
     "vacuum": vacuum.measure,
     "archive": archiving.measure,
+    "litestream": litestream.measure,
     "builtin": builtin.measure,
     "databases": databases.measure,
     "changes": change_feed.measure,
     "uploads": uploads.measure,
+    "files": files.measure,
     "against": against.measure,
     "static": static_command.measure,
 }
@@ -174,11 +186,11 @@ def make_parser() -> argparse.ArgumentParser:
              "(default: the first three; readers adds one to each member, rare-readers one that reads once a second, "
              "and create times the creation of databases)")
     add("--writers", type=between(int, 1, 1024), default=64, metavar="N",
-        help="for transactions, placement, archive, changes, against and static: the number of writers "
+        help="for transactions, placement, peers, archive, changes, against and static: the number of writers "
              "(default %(default)s)")
     add("--megabytes", type=between(int, 1, 1 << 20), default=256, metavar="N",
-        help="for vacuum, archive, builtin and changes: the size of the database in MiB (default %(default)s); "
-             "for reads: a limit on it")
+        help="for everyday, vacuum, archive, litestream, builtin and changes: the size of the database in MiB "
+             "(default %(default)s); for reads: a limit on it; for files: twice the size of the large upload")
     add("--databases", type=between(int, 20, 10000), default=1000, metavar="N",
         help="for databases and against: their number; databases also measures a tenth of it (default %(default)s)")
     return parser

@@ -3,6 +3,7 @@
 `dust run` hosts a cluster of one. Both sides begin with a copy of the same file. Each part gives rows for HEADING."""
 import argparse
 import contextlib
+import ctypes
 import os
 import shutil
 import statistics
@@ -36,8 +37,13 @@ def with_descendants(pid: int) -> list[int]:
 
 
 def processor_seconds(pids: list[int]) -> float:
-    threads = [path for pid in pids for path in Path(f"/proc/{pid}/task").glob("*/schedstat")]
-    return sum(int(path.read_text().split()[0]) for path in threads) / 1e9
+    """Of the processes that still exist, with that of their threads which have ended."""
+    libc, clock, seconds = ctypes.CDLL(None), ctypes.c_int(), 0.0
+    for pid in pids:
+        if libc.clock_getcpuclockid(pid, ctypes.byref(clock)) == 0:
+            with contextlib.suppress(OSError):
+                seconds += time.clock_gettime(clock.value)
+    return seconds
 
 
 def stopped_member(stack: contextlib.ExitStack, folder: str, seed: str) -> str:

@@ -7,7 +7,7 @@ import subprocess
 from dataclasses import dataclass, field
 
 from report import Report
-from served import Served
+from served import HttpSystem, Served
 from systems import HERE, KEYS, PATIENCE_S, Failed
 from workloads import WARM_UP_S, Samples, measure_in_turn
 
@@ -20,14 +20,14 @@ RUNS = itertools.count(1)  # each run inserts its own range of unique numbers
 @dataclass
 class Requests:
     """Clients on the leader. `work` is an argument of requests.lua."""
-    system: Served
+    system: HttpSystem
     work: str
     clients: int
     samples: Samples = field(default_factory=Samples)
 
     def measure(self, seconds: float) -> None:
         warm_up = min(WARM_UP_S, seconds)
-        first_or_keys = next(RUNS) << 32 if self.work == "insert" else KEYS
+        first_or_keys = KEYS if self.work == "read" else next(RUNS) << 32
         wrk = subprocess.run(
             ["wrk", "--threads=1", f"--connections={self.clients}", f"--timeout={PATIENCE_S}s",
              f"--duration={math.ceil(warm_up + seconds + LAST_ANSWERS_S)}s", f"--script={HERE}/requests.lua",
@@ -35,13 +35,14 @@ class Requests:
             capture_output=True, text=True, check=False)
         if wrk.returncode != 0 or wrk.stderr:
             raise Failed(f"wrk has failed: {wrk.stderr}")
+        self.samples.may_conflict = self.work == "dqlite"  # it does not wait for the write lock
         done, _, sent = self.samples.add([wrk.stdout.splitlines()[-3:]], seconds)
-        if self.work == "insert":
+        if self.work != "read":
             self.system.rows += done
             self.system.errors += sent - done
 
 
-def check_rows(system: Served) -> None:
+def check_rows(system: HttpSystem) -> None:
     """Raises Failed unless every member has the acknowledged rows. Other inserts that were sent may be there too."""
     rows = system.count()
     if len(set(rows)) != 1 or not system.rows <= rows[0] <= system.rows + system.errors:

@@ -19,14 +19,16 @@ from flushes import slow_flushes
 from relay import Relay
 from report import ratio
 from systems import BUILD, ROOT, Failed, System, address, release, until
-from workloads import ACCOUNTS, SELECT, WORK, Samples, Workload, check, totals
+from workloads import ACCOUNTS, SEEDS, SELECT, WORK, Samples, Workload, check, totals
 
 STANDBYS = 2
+CLIENTS_MAX = 1024
 CONNECT_S = 0.75  # pgbench's time includes opening its connections; the rest of this is its warm-up
 TABLES = f"""
     CREATE TABLE history(id bigserial PRIMARY KEY, note text);
     CREATE TABLE accounts(id int PRIMARY KEY, balance int, filler text);
     CREATE TABLE tills(id int PRIMARY KEY, balance int);
+    CREATE TABLE events(id bigint PRIMARY KEY, note text);
     INSERT INTO history(note) SELECT 'entry' FROM generate_series(1, {ACCOUNTS});
     INSERT INTO accounts SELECT id, 0, repeat(' ', 80) FROM history;
     INSERT INTO tills SELECT generate_series(0, 10), 0;
@@ -57,8 +59,12 @@ def script(workload: Workload) -> str:
         lines = [*pipeline(statements[:at - 1]), statements[at - 1] + r" \gset", WORK, *pipeline(statements[at + 1:])]
     else:
         lines = pipeline(statements)
+    if any("?3" in sql for sql in statements):
+        # pgbench's clients share no counter. So each counts for itself, and their ids interleave.
+        lines = [rf"\set round :round + {CLIENTS_MAX}", r"\set id :round + :client_id", *lines]
     text = "\n".join([rf"\set key random(1, {ACCOUNTS})", *lines, ""]).replace("BEGIN IMMEDIATE", "BEGIN")
-    return text.replace("?1", ":key").replace("?2", ":balance" if WORK in statements else "balance")
+    text = text.replace("?1", ":key").replace("?3", ":id")
+    return text.replace("?2", ":balance" if WORK in statements else "balance")
 
 
 class Postgres(System):
@@ -167,7 +173,7 @@ class Pgbench:
         threads = min(self.writers, len(os.sched_getaffinity(0)))
         self.system.run("pgbench", "--no-vacuum", "--protocol=prepared", "--file=script.sql", "--log",
                         f"--port={self.system.ports[0]}", f"--client={self.writers}", f"--jobs={threads}",
-                        f"--time={math.ceil(seconds + CONNECT_S)}")
+                        f"--time={math.ceil(seconds + CONNECT_S)}", f"--define=round={next(SEEDS) << 32}")
         times = []
         for log in folder.glob("pgbench_log.*"):
             for line in log.read_text().splitlines():

@@ -46,11 +46,13 @@ def call(target: str, path: str, body: object = None) -> Any:
 class Cluster(System):
     """Three servers. The caller calls end(), also if start() fails."""
 
-    def __init__(self, name: str, folder: str):
+    def __init__(self, name: str, folder: str, rtt_ms: float = RTT_MS):
         super().__init__(name, folder)
         self.binds, self.fronts, self.targets = ([address() for _ in range(MEMBERS)] for _ in range(3))
         release()
-        self.relays = [Relay(BUILD, front, bind, RTT_MS) for front, bind in zip(self.fronts, self.binds)]
+        if not rtt_ms:
+            self.fronts = self.binds
+        self.relays = [Relay(BUILD, front, bind, rtt_ms) for front, bind in zip(self.fronts, self.binds) if rtt_ms]
         self.tracer: subprocess.Popen[bytes] | None = None
 
     def command(self, i: int) -> list[str]:

@@ -1,6 +1,8 @@
--- The requests of the group `http`, for wrk with one thread. over_http.py passes these arguments:
+-- The requests of the groups `http` and `peers`, for wrk with one thread. over_http.py passes these arguments:
 --
 --     insert WARM_UP_S MEASURED_S FIRST    inserts unique numbers from FIRST on, so that lost and repeated rows show
+--     etcd WARM_UP_S MEASURED_S FIRST      the same as keys of etcd
+--     dqlite WARM_UP_S MEASURED_S FIRST    the same as keys of dqlite-demo
 --     read WARM_UP_S MEASURED_S KEYS       reads random keys from 1 to KEYS
 --
 -- No request is sent after the measured time, so the last ones are answered before wrk ends. The output ends with the
@@ -10,7 +12,8 @@ ffi.cdef("int clock_gettime(int clock, long time[2]);")
 
 local CLOCK_MONOTONIC, FOREVER_MS = 1, 1e9
 local time = ffi.new("long[2]")
-local is_inserting, from, ends, first_or_keys, client
+local EXPECTED = {insert = '"rows_affected":1', etcd = '"revision"', dqlite = "done", read = '"values"'} -- in an answer
+local work, from, ends, first_or_keys, client
 sent, acknowledged, measured, failures, failure = 0, 0, 0, 0, "" -- global, so that done() can read them
 
 local function now()
@@ -23,7 +26,7 @@ function setup(thread)
 end
 
 function init(args)
-    is_inserting = args[1] == "insert"
+    work = args[1]
     from = now() + args[2]
     ends = from + args[3]
     first_or_keys = tonumber(args[4])
@@ -36,19 +39,22 @@ end
 
 function request()
     sent = sent + 1
-    if is_inserting then
-        local body = string.format('[["INSERT INTO foo(name) VALUES(?)","%020.0f"]]', first_or_keys + sent)
-        return wrk.format("POST", "/db/execute", nil, body)
+    local name = string.format("%020.0f", first_or_keys + sent)
+    if work == "insert" then
+        return wrk.format("POST", "/db/execute", nil, '[["INSERT INTO foo(name) VALUES(?)","' .. name .. '"]]')
+    elseif work == "etcd" then -- it expects base64, and any 20 digits are that
+        return wrk.format("POST", "/v3/kv/put", nil, '{"key":"' .. name .. '"}')
+    elseif work == "dqlite" then
+        return wrk.format("PUT", "/" .. name, nil, "")
     end
     local body = string.format('[["SELECT name FROM p WHERE id = ?",%d]]', math.random(first_or_keys))
     return wrk.format("POST", "/db/query?level=linearizable", nil, body)
 end
 
 function response(status, _, body)
-    local expected = is_inserting and '"rows_affected":1' or '"values"'
-    if status ~= 200 or not body:find(expected, 1, true) or body:find('"error"', 1, true) then
+    if status ~= 200 or not body:find(EXPECTED[work], 1, true) or body:find('"error"', 1, true) then
         failures = failures + 1
-        failure = status .. ": " .. body:sub(1, 180):gsub("\n", " ")
+        failure = status .. ": " .. body:sub(1, 180):gsub("\n$", ""):gsub("\n", " ")
         return
     end
     acknowledged = acknowledged + 1

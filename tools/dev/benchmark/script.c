@@ -13,9 +13,10 @@
  *         The connections of the next `open` take these databases in turn, instead of DATABASE.
  *     open THREADS THINK_US KEYS SEED TIMED <tab> SETUP <tab> STATEMENT [<tab> STATEMENT ...]
  *         Opens a connection for each thread, runs SETUP on it, and prepares the statements of the transaction. In
- *         them, ?1 is a random key from 1 to KEYS, and ?2 is the last value that the transaction has read. One
- *         STATEMENT may be `\sleep N us`, as in pgbench: the application's own time inside the transaction. One may be
- *         `\one in N`: the other transactions skip the statement that follows it.
+ *         them, ?1 is a random key from 1 to KEYS, and ?2 is the last value that the transaction has read. ?3 is a new
+ *         id: the transactions count up from SEED * 2^32. One STATEMENT may be `\sleep N us`, as in pgbench: the
+ *         application's own time inside the transaction. One may be `\one in N`: the other transactions skip the
+ *         statement that follows it.
  *     run FROM_NS UNTIL_NS
  *         Runs the transactions until UNTIL_NS on the monotonic clock, and closes the connections. Before each one, a
  *         thread pauses for 0 to 2 * THINK_US. The time before FROM_NS is the warm-up. Prints three lines:
@@ -24,10 +25,11 @@
  *           - the message of one failure;
  *           - if TIMED is 1, the latency in ns of every commit that ended after FROM_NS.
  *
- * The threads share nothing that changes: each has its own struct client, which is read after the thread has ended. */
+ * The threads change nothing shared but next_id: each has its own struct client, which is read after it has ended. */
 #include <inttypes.h>
 #include <pthread.h>
 #include <sqlite3.h>
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -40,6 +42,7 @@
 #define BUSY_TIMEOUT_MS 30000
 #define STATEMENTS_MAX 16
 #define THREADS_MAX 1024
+#define ID_PARAMETER 3
 
 struct client {
     pthread_t thread;
@@ -60,6 +63,7 @@ static int64_t client_count, think_ns, keys, from_ns, until_ns;
 static int64_t sleep_before, sleep_ns; /* the index of the statement that follows `\sleep`, or -1; and its time */
 static int64_t optional, one_in;       /* the same for `\one in` */
 static bool timed;
+static _Atomic int64_t next_id;
 
 static _Noreturn void die(const char *what, const char *why)
 {
@@ -96,6 +100,7 @@ static bool run_transaction(struct client *client)
 {
     int64_t key = 1 + nrand48(client->random) % keys;
     int64_t value = 0;
+    int64_t id = 0;
     bool skips = optional >= 0 && nrand48(client->random) % one_in != 0;
 
     for (sqlite3_stmt **next = client->statements; *next != NULL; next++) {
@@ -107,8 +112,11 @@ static bool run_transaction(struct client *client)
         if (skips && next - client->statements == optional) {
             continue;
         }
-        for (int i = 1; i <= parameters; i++) {
-            sqlite3_bind_int64(*next, i, i == 1 ? key : value);
+        if (parameters == ID_PARAMETER && id == 0) {
+            id = atomic_fetch_add(&next_id, 1) + 1;
+        }
+        for (int i = 1; i <= parameters && i <= ID_PARAMETER; i++) {
+            sqlite3_bind_int64(*next, i, (int64_t[]){key, value, id}[i - 1]);
         }
         while (sqlite3_step(*next) == SQLITE_ROW) {
             value = sqlite3_column_int64(*next, 0);
@@ -198,6 +206,7 @@ static void command_open(char *arguments)
     keys = next_number(&numbers);
     seed = next_number(&numbers);
     timed = next_number(&numbers) != 0;
+    next_id = seed << 32;
     if (client_count < 1 || client_count > THREADS_MAX || keys < 1 || arguments == NULL) {
         die("open", "expected 1 to 1024 threads, at least one key, and a statement");
     }

@@ -40,7 +40,19 @@ def value(target: str, sql: str, level: str) -> Any:
         return request(connection, f"/db/query?level={level}", sql)["values"][0][0]
 
 
-class Served(System):
+class HttpSystem(System):
+    """Servers that take inserts over HTTP."""
+
+    def leader(self) -> str:
+        """Its HTTP address."""
+        raise NotImplementedError
+
+    def count(self) -> list[int]:
+        """The inserted rows, as each member that can be asked counts them."""
+        raise NotImplementedError
+
+
+class Served(HttpSystem):
     def __init__(self, folder: str, command: str = os.path.join(BUILD, "dust")):
         super().__init__("dust over HTTP", folder)
         self.command = command

@@ -13,8 +13,9 @@ from workloads import (REQUEST, UNCHANGED, WARM_UP_S, WORKLOADS, Case, Measurabl
 
 RTT_MS = 5
 FLUSH_MS = 3
-DEFAULT_WORKLOADS = ("returning", "read-write", "read-write-speculative", "busy", "busy-auto")
-SLOW_FLUSH_WORKLOADS = ("returning", "read-write")
+DEFAULT_WORKLOADS = ("returning", "read-write", "read-write-speculative", "look-insert", "look-insert-speculative",
+                     "busy", "busy-auto")
+SLOW_FLUSH_WORKLOADS = ("returning", "read-write", "read-write-speculative")
 BUSY_WRITERS = 12  # as many as the workers of three small web servers
 PAUSE_MS = 50  # the mean pause of a light writer
 FAILOVER_WRITERS = 8

@@ -10,14 +10,15 @@ import subprocess
 import sys
 import tempfile
 import time
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from report import Report, number
 from systems import BUILD, HERE, PATIENCE_S, Failed, address, release, until
 
 DUST = os.path.join(BUILD, "dust")
-FILES = ("--files", "data")
+DATABASES = ("--db", "data/*.db", "--lock", "app")
+FILES = (*DATABASES, "--files", "data")
 FILES_PER_DATABASE = 20  # of --databases
 FLUSHES = 100
 STEPS = {"commit": "A commit, with no file pending", "upload": "A file of 10 kB and its commit",
@@ -25,11 +26,15 @@ STEPS = {"commit": "A commit, with no file pending", "upload": "A file of 10 kB 
 
 
 class Machine:
-    def __init__(self, folder: str, flags: list[str]):
+    """uploads_app.py under `dust run` with these flags, or alone if there are none. `seed` becomes its database."""
+
+    def __init__(self, folder: str, flags: Sequence[str] = (), seed: Path | None = None):
         self.data = Path(tempfile.mkdtemp(dir=folder), "data")
         self.data.mkdir()
-        command = [DUST, "run", "--db", "data/*.db", "--lock", "app", *flags, "--", sys.executable,
-                   os.path.join(HERE, "uploads_app.py")]
+        if seed:
+            seed.rename(self.data / "app.db")
+        prefix = [DUST, "run", *flags, "--"] if flags else []
+        command = [*prefix, sys.executable, os.path.join(HERE, "uploads_app.py")]
         with open(self.data.with_name("log"), "wb") as log:
             self.p = subprocess.Popen(command, cwd=self.data.parent, stdin=subprocess.PIPE, stdout=subprocess.PIPE,
                                       stderr=log, text=True, bufsize=1)
@@ -85,10 +90,20 @@ def cluster(folder: str, *flags: str) -> Iterator[list[Machine]]:
                 machine.kill()
 
 
+@contextlib.contextmanager
+def lone_machine(folder: str, *flags: str, seed: Path | None = None) -> Iterator[Machine]:
+    with tempfile.TemporaryDirectory(dir=folder, ignore_cleanup_errors=True) as own:
+        machine = Machine(own, flags, seed)
+        try:
+            yield next_holder([machine])
+        finally:
+            machine.kill()
+
+
 def commits(opt: argparse.Namespace, folder: str) -> list[list[str]]:
     rows = [["Time in ms", "Without", "With `--files`", "To a commit without"]]
     medians = {}
-    with cluster(folder) as without, cluster(folder, *FILES) as with_files:
+    with cluster(folder, *DATABASES) as without, cluster(folder, *FILES) as with_files:
         for step, title in STEPS.items():
             times = [[side[0].do(step, opt.seconds / 10) * 1000 for side in (without, with_files)]
                      for _ in range(10 * opt.reps)]
@@ -146,7 +161,7 @@ def flushed_upload(opt: argparse.Namespace, folder: str) -> str:
 
 
 def takeover(count: int, folder: str) -> list[str]:
-    with cluster(folder, *(FILES if count else ())) as (holder, *standbys):
+    with cluster(folder, *(FILES if count else DATABASES)) as (holder, *standbys):
         holder.do("many", count)
         until("the files arrive", lambda: not count or all((machine.data / "last").exists() for machine in standbys))
         began = time.monotonic()

@@ -1,10 +1,15 @@
-"""The program of the group `uploads`. Each line of its input calls a function here, and it prints the result."""
+"""The program of the groups `uploads`, `files` and `everyday`. Each line of its input calls a function here, and it
+prints the result."""
+import contextlib
+import functools
 import hashlib
 import itertools
+import mmap
 import os
 import random
 import sqlite3
 import statistics
+import subprocess
 import sys
 import threading
 import time
@@ -14,6 +19,9 @@ NAMES = itertools.count()
 MIB = 1 << 20
 GROWTHS = 15
 INDEX_BYTES, PAGE_BYTES = 32 * MIB, 4096
+REQUESTS = "data/requests.db"  # no connection to it stays open
+TABLES = 20  # each new connection reads their definitions
+mappings: list[mmap.mmap] = []
 
 
 def commit() -> None:
@@ -124,6 +132,73 @@ def write_many(count: float) -> float:
         return mean_seconds(commit, 0)
 
 
+def time_uploads(count: float) -> float:
+    return statistics.mean(mean_seconds(upload, 0) for _ in range(int(count)))
+
+
+@functools.cache
+def random_content(mebibytes: float) -> bytes:
+    return os.urandom(int(mebibytes) * MIB)
+
+
+def write_flushed(mebibytes: float) -> None:
+    with open("data/flushed", "wb") as file:
+        file.write(random_content(mebibytes))
+        file.flush()
+        os.fsync(file.fileno())
+
+
+def unpack(number: float) -> None:
+    """Unpacks files.tar into a new directory. The commit waits until the files are stored."""
+    os.mkdir(target := f"data/tree-{int(number)}")
+    subprocess.run(["tar", "-xf", "files.tar", "-C", target], check=True)
+    commit()
+
+
+def use_wal() -> None:
+    db.execute("PRAGMA journal_mode = WAL").fetchall()
+
+
+def connect() -> contextlib.closing[sqlite3.Connection]:
+    return contextlib.closing(sqlite3.connect(REQUESTS, timeout=30, isolation_level=None))
+
+
+def create_requests() -> None:
+    with connect() as connection:
+        tables = "".join(f"CREATE TABLE t{i}(id INTEGER PRIMARY KEY, name TEXT);" for i in range(TABLES))
+        connection.executescript(f"PRAGMA journal_mode = WAL; BEGIN; {tables} INSERT INTO t0 VALUES(1, 'a'); COMMIT")
+
+
+def read_request() -> None:
+    with connect() as connection:
+        if connection.execute("SELECT name FROM t0 WHERE id = 1").fetchall() != [("a",)]:
+            sys.exit("a read gave a wrong row")
+
+
+def insert(connection: sqlite3.Connection) -> None:
+    global inserted_rows
+    connection.execute("INSERT INTO t1(name) VALUES('entry')")
+    inserted_rows += 1
+
+
+def write_request() -> None:
+    with connect() as connection:
+        insert(connection)
+
+
+def commit_each_row(synchronous: str, seconds: float) -> float:
+    with connect() as connection:
+        connection.execute(f"PRAGMA synchronous = {synchronous}")
+        return mean_seconds(lambda: insert(connection), seconds)
+
+
+def add_mappings(count: float) -> float:
+    """Returns their total. Neighbours differ in their protection, or the kernel would merge them."""
+    for i in range(int(count)):
+        mappings.append(mmap.mmap(-1, PAGE_BYTES, mmap.MAP_PRIVATE, mmap.PROT_READ | (mmap.PROT_WRITE if i % 2 else 0)))
+    return len(mappings)
+
+
 ACTIONS: dict[str, Callable[[float], float]] = {
     "commit": lambda seconds: mean_seconds(commit, seconds),
     "upload": lambda seconds: mean_seconds(upload, seconds),
@@ -135,8 +210,21 @@ ACTIONS: dict[str, Callable[[float], float]] = {
     "read": lambda seconds: mean_seconds(read_growing, seconds),
     "flushed": time_flushed_upload,
     "many": write_many,
+    "uploads": time_uploads,
+    "content": lambda mebibytes: len(random_content(mebibytes)),
+    "write-flushed": lambda mebibytes: mean_seconds(lambda: write_flushed(mebibytes), 0),
+    "unpack": lambda number: mean_seconds(lambda: unpack(number), 0),
+    "create-requests": lambda _: mean_seconds(create_requests, 0),
+    "read-request": lambda seconds: mean_seconds(read_request, seconds),
+    "write-request": lambda seconds: mean_seconds(write_request, seconds),
+    "rows-full": lambda seconds: commit_each_row("FULL", seconds),
+    "rows-normal": lambda seconds: commit_each_row("NORMAL", seconds),
+    "inserted": lambda _: inserted_rows,
+    "mappings": add_mappings,
+    "wal": lambda _: mean_seconds(use_wal, 0),
 }
 
+inserted_rows = 0
 print("started", flush=True)
 db = sqlite3.connect("data/app.db", timeout=30, isolation_level=None)
 db.execute("CREATE TABLE IF NOT EXISTS t(x)")

@@ -21,13 +21,15 @@ TABLES = (
     "CREATE TABLE history(id INTEGER PRIMARY KEY, note TEXT)",
     "CREATE TABLE accounts(id INTEGER PRIMARY KEY, balance INT, filler TEXT)",
     "CREATE TABLE tills(id INTEGER PRIMARY KEY, balance INT)",  # 0 to 9 are pgbench's tellers, and 10 is its branch
+    "CREATE TABLE events(id INTEGER PRIMARY KEY, note TEXT)",  # the application chooses these ids
     f"WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < {ACCOUNTS}) "
     "INSERT INTO history SELECT i, 'entry' FROM n",
     "INSERT INTO accounts SELECT id, 0, printf('%80s', '') FROM history",
     "INSERT INTO tills SELECT id - 1, 0 FROM history WHERE id <= 11",
 )
 TOTALS = ("SELECT (SELECT count(*) FROM history), (SELECT sum(balance) FROM accounts), "
-          "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10)")
+          "(SELECT sum(balance) FROM tills WHERE id < 10), (SELECT balance FROM tills WHERE id = 10), "
+          "(SELECT count(*) FROM events)")
 WARM_UP_S = 0.25  # of each sample
 FIRST_SAMPLE_S = 2
 SEEDS = itertools.count(1)
@@ -38,6 +40,7 @@ class Totals(NamedTuple):
     accounts: int = 0
     tellers: int = 0
     branch: int = 0
+    events: int = 0
 
 
 @dataclass(frozen=True)
@@ -61,6 +64,8 @@ SELECT = "SELECT balance FROM accounts WHERE id = ?1"
 # The new balance comes from the value that was read, so a stale read shows in the totals.
 UPDATE = "UPDATE accounts SET balance = ?2 + 1 WHERE id = ?1"
 READ_WRITE = ("BEGIN IMMEDIATE", SELECT, UPDATE, "COMMIT")
+LOOK_INSERT = ("BEGIN IMMEDIATE", "SELECT 1 FROM events WHERE id = ?3", "INSERT INTO events VALUES(?3, 'entry')",
+               "COMMIT")
 PGBENCH = ("BEGIN IMMEDIATE", "UPDATE accounts SET balance = balance + 1 WHERE id = ?1", SELECT,
            "UPDATE tills SET balance = balance + 1 WHERE id = ?1 % 10",
            "UPDATE tills SET balance = balance + 1 WHERE id = 10", "INSERT INTO history(note) VALUES(?1)", "COMMIT")
@@ -68,6 +73,7 @@ WORKLOADS = {
     "blind": Workload("Blind `INSERT`", (INSERT,), Totals(history_rows=1)),
     "returning": Workload("`INSERT … RETURNING id`", (INSERT + " RETURNING id",), Totals(history_rows=1)),
     "read-write": Workload("Read, then write", READ_WRITE, Totals(accounts=1)),
+    "look-insert": Workload("Look for an id, then insert it", LOOK_INSERT, Totals(events=1)),
     "pgbench": Workload("pgbench", PGBENCH, Totals(1, 1, 1, 1)),
     "ignored": Workload("`INSERT OR IGNORE` of an existing row", ("INSERT OR IGNORE INTO accounts(id) VALUES(?1)",),
                         Totals()),
@@ -75,6 +81,8 @@ WORKLOADS = {
                                    "PRAGMA dust_consistency = linearizable"),
     "read-write-auto": Workload("Read, then write, `auto`", ("BEGIN", *READ_WRITE[1:]), Totals(accounts=1), AUTO),
     "read-write-speculative": Workload("Read, then write, speculative", READ_WRITE, Totals(accounts=1), SPECULATIVE),
+    "look-insert-speculative": Workload("Look for an id, then insert it, speculative", LOOK_INSERT, Totals(events=1),
+                                        SPECULATIVE),
     "pgbench-speculative": Workload("pgbench, speculative", PGBENCH, Totals(1, 1, 1, 1), SPECULATIVE),
     "busy": Workload("Read, 2 ms of work, write", ("BEGIN IMMEDIATE", SELECT, WORK, UPDATE, "COMMIT"),
                      Totals(accounts=1)),
