@@ -47,6 +47,17 @@ def test_reads_are_not_trapped_and_still_see_each_commit(box, member, mode, mmap
     assert ("m.db-dust/#" in program.py("result = open('/proc/self/maps').read()")) == (mmap_size != 0)
 
 
+def test_the_frames_of_an_old_transaction_are_not_trapped(box, member):
+    program = through_view(box, member.path)
+    program.script("PRAGMA journal_mode = wal; PRAGMA cache_size = 10")
+    program.sql("BEGIN IMMEDIATE")
+    program.sql(ROWS % (50, 3000))
+    program.py("import time; time.sleep(0.6)")  # the transaction's age is what is tested
+    assert program.py(SLEEPS, [ROWS % (2000, 3000), 1]) < 2000  # a trapped frame sleeps twice
+    program.sql("COMMIT")
+    assert member.sql(SUM) == program.sql(SUM)
+
+
 @MODES
 def test_reads_follow_a_new_host_process(box, member, mode):
     program = through_view(box, member.path)

@@ -11,7 +11,7 @@
 #include "vfs/util/clock.h"
 
 #define QUIET_MS 20U
-#define UNTRAPPED_FRAMES_MS 500U
+#define UNTRAPPED_FRAMES_MS 100U /* well below WORK_PAUSE_MS in raft/health/programs.c */
 
 int view_complain(struct view *v, int error, const char *text)
 {
@@ -49,13 +49,14 @@ static bool must_see_readers(struct view *v)
     return v->state > VIEW_ACQUIRING || v->answered.call.thread != 0 || copy_is_stale(&v->copy);
 }
 
-/* The writes of a longer transaction are trapped, because they show the member that it is not idle. */
+/* Only a trapped write shows the member that a transaction is not idle. So the frames go untrapped for a short time
+ * after each such write, and then the view's next tick has the following one trapped again. */
 static bool allows_untrapped_frames(const struct view *v)
 {
     bool is_plain_writer = v->state == VIEW_WRITING && v->form.is_wal && !v->is_exclusive && !v->is_cut_off;
 
     return is_plain_writer && v->frame_order != FRAME_ORDER_UNKNOWN &&
-           clock_ms() - v->txn.granted_ms < UNTRAPPED_FRAMES_MS;
+           clock_ms() - v->txn.worked_ms < UNTRAPPED_FRAMES_MS;
 }
 
 void view_unlock(struct view *v)

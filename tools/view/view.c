@@ -448,6 +448,7 @@ int view_write(
     if (v->state == VIEW_WRITING) {
         /* The member must not take a writer that is still writing for an idle one. */
         member_api->note_work(v->writer);
+        v->txn.worked_ms = clock_ms();
     }
 
     /* The kernel may repeat a call that has been answered (server.h), which must not take effect twice. */

@@ -41,6 +41,7 @@ struct version_facts {
 /* What is known of the program's transaction. */
 struct view_transaction {
     uint64_t granted_ms;
+    uint64_t worked_ms; /* of its last trapped write */
     struct caller granted_to;
     uint32_t parent_counter;
     pid_t thread; /* that made the last call for it, */
