@@ -17,9 +17,12 @@ int added_registry_open(struct hosted *first, const char *path, bool may_create,
 int added_registry_serve(struct hosted *first, const char *name, bool may_create, uint64_t token, uint32_t timeout_ms,
     uint64_t *id, struct err *e);
 
-/* Pins the database at this path if it is open and in place. */
+/* Pins the database at this path if it is in place, and is open or has a kept attachment. */
 struct hosted *added_registry_pin(const char *path);
 void added_registry_unpin(struct database *db);
+
+/* Ends the kept attachments whose time is up. Returns whether any is left. */
+bool added_registry_expire(void);
 
 bool added_registry_is_open(const char *path, int len);
 

@@ -32,9 +32,10 @@ static void *run(void *unused)
     return unused;
 }
 
-void reaper_wake(bool (*round)(void))
+bool reaper_wake(bool (*round)(void))
 {
     pthread_t thread;
+    bool has_thread;
 
     pthread_mutex_lock(&reaper.mutex);
     if (reaper.round != NULL) {
@@ -47,7 +48,9 @@ void reaper_wake(bool (*round)(void))
             reaper.round = NULL;
         }
     }
+    has_thread = reaper.round != NULL;
     pthread_mutex_unlock(&reaper.mutex);
+    return has_thread;
 }
 
 void reaper_forked(void)

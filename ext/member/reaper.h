@@ -1,8 +1,9 @@
-/* reaper - the thread that looks for deleted members while this process has a member without connections.
+/* reaper - the thread that looks for deleted members while this process has a member without connections. It also ends the
+ * attachments that are kept after a last close (added_registry.c).
  *
  * Nothing tells a process that a file was deleted, and a member's own threads cannot stop it.
  *
- *   no thread ──reaper_wake──▶ waiting ──▶ a round ──a member is idle, or reaper_wake was called──▶ waiting
+ *   no thread ──reaper_wake──▶ waiting ──▶ a round ──it asks for another, or reaper_wake was called──▶ waiting
  *                                                  └──otherwise──▶ no thread
  *
  * Invariant: a round begins after each reaper_wake.
@@ -18,8 +19,8 @@
 
 #include <stdbool.h>
 
-/* `round` is always the same function. It returns whether another round is needed. */
-void reaper_wake(bool (*round)(void));
+/* `round` is always the same function. It returns whether another round is needed. The result is false if there is no thread. */
+bool reaper_wake(bool (*round)(void));
 
 void reaper_forked(void);
 

@@ -359,6 +359,19 @@ static bool release_abandoned(void)
     return has_idle;
 }
 
+static bool reap(void)
+{
+    bool keeps_attachments = added_registry_expire();
+    bool has_idle = release_abandoned();
+
+    return keeps_attachments || has_idle;
+}
+
+bool registry_wake_reaper(void)
+{
+    return reaper_wake(reap);
+}
+
 /* ---- bringing up ---- */
 
 static void begin_opening(void)
@@ -628,7 +641,7 @@ void registry_unpin(struct database *db)
     if (db->id != 0) {
         added_registry_unpin(db);
     } else if (atomic_fetch_sub(&db->n_files, 1) == 1) {
-        reaper_wake(release_abandoned);
+        (void)registry_wake_reaper();
     }
 }
 

@@ -96,6 +96,9 @@ bool registry_is_claimed(const char *path);
 int registry_pin(struct hosted *h, bool (*replaced)(struct hosted *h));
 void registry_unpin(struct database *db);
 
+/* Has the reaper make a round soon (reaper.h). Returns false if it has no thread. */
+bool registry_wake_reaper(void);
+
 /* host.last_closing: bring app.db up to date. A failure is only logged, because the commits are safe in the log. */
 void registry_last_closing(struct dfile *f);
 

@@ -8,12 +8,17 @@
 
 #define AT_SCHEMA_COOKIE 40
 
+bool backup_copy_may_be(const uint8_t *header)
+{
+    return header_change_counter(header) == 1 && header_valid_for(header) == 1 &&
+           get_be32(header + AT_SCHEMA_COOKIE) == 1;
+}
+
 static bool has_new_counters(struct database *db)
 {
     uint8_t header[HEADER_SIZE];
 
-    return database_read_raw(db, header, sizeof header, 0) == SQLITE_OK && header_change_counter(header) == 1 &&
-           header_valid_for(header) == 1 && get_be32(header + AT_SCHEMA_COOKIE) == 1;
+    return database_read_raw(db, header, sizeof header, 0) == SQLITE_OK && backup_copy_may_be(header);
 }
 
 /* Does page 1 differ from its stored checksum for this version? False if that cannot be told. */

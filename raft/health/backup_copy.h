@@ -10,4 +10,7 @@
 /* Is the open file, whose marker names this version, such a copy? No checkpoint may be running. */
 bool backup_copy_is(struct database *db, const struct vid *version);
 
+/* Has this header the counters of such a copy? A database that was written only once has them too. */
+bool backup_copy_may_be(const uint8_t *header);
+
 #endif

@@ -7,7 +7,7 @@
 int __wrap_service_start(struct service **out, struct database *db, const struct service_calls *calls, struct err *e);
 int __wrap_attachment_open(struct database *db, const struct takeover *t, uint32_t timeout_ms, struct err *e);
 bool __wrap_database_is_abandoned(struct database *db);
-void __wrap_reaper_wake(bool (*round)(void));
+bool __wrap_reaper_wake(bool (*round)(void));
 
 /* All machines share one registry, in which the members of those that have crashed stay. None may release another's. */
 bool __wrap_database_is_abandoned(struct database *db)
@@ -16,9 +16,10 @@ bool __wrap_database_is_abandoned(struct database *db)
     return false;
 }
 
-void __wrap_reaper_wake(bool (*round)(void))
+bool __wrap_reaper_wake(bool (*round)(void))
 {
     (void)round;
+    return false;
 }
 
 int __wrap_service_start(struct service **out, struct database *db, const struct service_calls *calls, struct err *e)

@@ -27,7 +27,7 @@
 struct attachment {
     pthread_mutex_t mutex;
     pthread_cond_t changed;
-    enum { ATTACHED, LOST, TAKING, HOST, OVER } state;
+    enum { ATTACHED, SUSPENDED, LOST, TAKING, HOST, OVER } state;
     uint32_t generation, owner;
     struct link primary;
     long host; /* the process at its other end; 0: it cannot be told */
@@ -136,16 +136,26 @@ static void become_attached(
 
 /* ---- the thread ---- */
 
-static bool set_state(struct attachment *a, int state)
+static void set_state(struct attachment *a, int state)
 {
-    bool closing;
-
     pthread_mutex_lock(&a->mutex);
     a->state = state;
     pthread_cond_broadcast(&a->changed);
-    closing = a->closing;
     pthread_mutex_unlock(&a->mutex);
-    return !closing;
+}
+
+/* The connection has ended. Returns whether to look for another host. */
+static bool lose_host(struct attachment *a)
+{
+    bool goes_on;
+
+    pthread_mutex_lock(&a->mutex);
+    link_close(&a->primary);
+    a->state = a->state == SUSPENDED ? OVER : LOST;
+    goes_on = a->state == LOST && !a->closing;
+    pthread_cond_broadcast(&a->changed);
+    pthread_mutex_unlock(&a->mutex);
+    return goes_on;
 }
 
 /* Wait for the end of the connection; nothing else comes on it. False: closing. */
@@ -286,8 +296,7 @@ static void *watch(void *arg)
         bool attached = false, is_gone = false;
         uint64_t take_after_ms = getenv(DEFERS_VARIABLE) != NULL ? clock_ms() + DEFERS_MS : 0;
 
-        link_close(&a->primary);
-        if (!set_state(a, LOST)) {
+        if (!lose_host(a)) {
             break;
         }
         while (!attached) {
@@ -472,6 +481,35 @@ void attachment_close(struct attachment *a)
     pthread_cond_destroy(&a->changed);
     pthread_mutex_destroy(&a->mutex);
     free(a);
+}
+
+bool attachment_suspend(struct database *db)
+{
+    struct attachment *a = db->attachment;
+    bool is_attached;
+
+    pthread_mutex_lock(&a->mutex);
+    is_attached = a->state == ATTACHED && !a->closing;
+    if (is_attached) {
+        a->state = SUSPENDED;
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return is_attached;
+}
+
+bool attachment_resume(struct database *db)
+{
+    struct attachment *a = db->attachment;
+    bool is_alive;
+
+    /* The connection is tested here too, because the thread may not have seen its end yet. */
+    pthread_mutex_lock(&a->mutex);
+    is_alive = a->state == SUSPENDED && poll(&(struct pollfd){.fd = a->primary.fd, .events = POLLIN}, 1, 0) == 0;
+    if (is_alive) {
+        a->state = ATTACHED;
+    }
+    pthread_mutex_unlock(&a->mutex);
+    return is_alive;
 }
 
 /* ---- for SQL threads ---- */

@@ -6,6 +6,8 @@
  *                                  ├──we get the lock──▶ TAKING ──started──▶ HOST, for good
  *                                  │◀────────────────────not started──┘
  *                                  └──it is no member any more──▶ OVER, for good
+ *   ATTACHED ◀──attachment_resume── SUSPENDED ──connection ends──▶ OVER, for good
+ *      └────────attachment_suspend────▲
  *
  * A thread waits for the end of the connection, and sees to the rest. SQL threads wait here for a state in which they can
  * go on. */
@@ -42,6 +44,13 @@ void attachment_stop(struct database *db);
 
 /* As attachment_stop, for a process that goes on: also closes its descriptors and its page store. No file may be open. */
 void attachment_release(struct database *db);
+
+/* For a database without connections: if its host ends, no other is looked for, and nothing is taken over. Returns false, and does
+ * nothing, unless it is attached. */
+bool attachment_suspend(struct database *db);
+
+/* Undoes that. Returns false if the host has ended or closed the database meanwhile. The attachment can then only be closed. */
+bool attachment_resume(struct database *db);
 
 /* The page store that a new snapshot is to be taken in; one reference, the caller's. NULL after attachment_release. */
 struct store *database_bound(struct database *db);
