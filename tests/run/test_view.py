@@ -4,7 +4,7 @@ import time
 
 import pytest
 
-from cluster import LIB, address, plain, scaled, wait_until
+from cluster import LIB, PYTHON, address, plain, scaled, wait_until
 from process_tree import signal_all
 from programs import dust_run, run_and_kill, said, through_view
 
@@ -270,6 +270,35 @@ def test_a_process_that_loads_dust_is_left_alone(box, member, loads):
     program.sql("INSERT INTO t VALUES(dust_id())")
     member.checkpoint()
     assert program.one("SELECT x FROM t") == member.one("SELECT x FROM t") == member.id()
+
+
+OPEN_LATER = """
+import os, sqlite3, sys
+path, lib, step = sys.argv[1:]
+
+def gets_real_file():
+    db = sqlite3.connect(path)
+    db.execute("SELECT * FROM t").fetchall()
+    names = [os.path.realpath("/proc/self/fd/" + fd) for fd in os.listdir("/proc/self/fd")]
+    db.close()
+    return not any("memfd:" in name for name in names)
+
+if step != "execed":
+    assert not gets_real_file() and not gets_real_file()
+if step == "exec":
+    os.execv(sys.executable, [*sys.orig_argv[:-1], "execed"])
+loader = sqlite3.connect(":memory:")
+loader.enable_load_extension(True)
+loader.load_extension(lib)
+assert gets_real_file()
+"""
+
+
+@pytest.mark.parametrize("step", ["load", "exec"])
+def test_a_process_that_had_the_view_is_seen_to_load_dust(box, member, step):
+    """The view remembers which processes lack the extension."""
+    program = dust_run(box, "--builtin-sqlite", "--", PYTHON, "-c", OPEN_LATER, member.path, LIB, step)
+    assert program.end() == 0, program.stderr
 
 
 def test_another_database_is_named_once(box, member):

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <pthread.h>
+#include <stdatomic.h>
 #include <sys/eventfd.h>
 #include <sys/mman.h>
 #include <unistd.h>
@@ -11,6 +12,9 @@
 
 static int vacant = -1;
 static struct stat vacant_file;
+
+/* How many of a range's numbers, from the top of a block, any process was ever given. A search need not go below them. */
+static atomic_int depths[FILTER_BLOCKS_MAX][RANGES];
 
 static void make_vacant(void)
 {
@@ -65,15 +69,19 @@ static int64_t give(const struct filter *f, const struct caller *c, int own, enu
 {
     /* The first pass tries only the blocks that the program has not reached. The second tries all, in reverse order. */
     for (int i = 0; i < 2 * f->n_blocks; i++) {
-        int block = f->blocks[i < f->n_blocks ? i : 2 * f->n_blocks - 1 - i];
+        int index = i < f->n_blocks ? i : 2 * f->n_blocks - 1 - i, block = f->blocks[index];
 
         if (i < f->n_blocks && has_reached(c, block)) {
             continue;
         }
-        for (int fd = top_of(f, block, range); fd >= block; fd -= RANGES) {
-            if (is_free(c, fd)) {
-                return caller_give(c, own, fd, true);
+        for (int fd = top_of(f, block, range), depth = 1; fd >= block; fd -= RANGES, depth++) {
+            if (!is_free(c, fd)) {
+                continue;
             }
+            if (depth > depths[index][range]) {
+                depths[index][range] = depth;
+            }
+            return caller_give(c, own, fd, true);
         }
     }
     return -EMFILE;
@@ -115,7 +123,9 @@ unsigned descriptors_count(const struct filter *f, const struct caller *c, int o
 
     /* Numbers are given from the top of a block, so a long gap is taken to mean that no more follow. */
     for (int i = 0; i < f->n_blocks; i++) {
-        for (int fd = top_of(f, f->blocks[i], range), gap = 0; fd >= f->blocks[i] && gap < GAP_MAX; fd -= RANGES) {
+        int top = top_of(f, f->blocks[i], range), end = top - depths[i][range] * RANGES;
+
+        for (int fd = top, gap = 0; fd > end && gap < GAP_MAX; fd -= RANGES) {
             bool is_open = caller_stat(c, fd, &st);
 
             gap = is_open ? 0 : gap + 1;
