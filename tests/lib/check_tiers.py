@@ -34,6 +34,9 @@ SECOND_TIER = [
     "tests/tools/", "tests/archive/test_worst_days.py", "tests/cluster/test_databases_restart.py",
     "tests/cluster/test_large.py", "tests/run/test_own_load.py", "tests/run/test_remedies.py",
     "tests/attach/test_freed_members.py::test_a_thousand_members",
+    "tests/attach/test_kept_attachments.py::test_it_ends_by_itself",
+    "tests/attach/test_kept_attachments.py::test_it_does_not_follow_to_the_next_host",
+    "tests/run/test_first_start.py",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
     "tests/cluster/test_instances.py::test_a_hundred_jobs_in_a_row",
     "tests/cluster/test_instances.py::test_sequences_of_deploys",
@@ -41,7 +44,9 @@ SECOND_TIER = [
     "tests/run/test_stalls.py::test_a_program_that_exits_after_a_steady_run_starts_again_in_place",
 ]
 FIRST_TIER_TOO = ["tests/faults/test_faults.py::test_mixed[3]",
-                  "tests/faults/test_faults.py::test_a_server_that_hangs_and_crashes"]
+                  "tests/faults/test_faults.py::test_a_server_that_hangs_and_crashes",
+                  "tests/run/test_first_start.py::test_an_opened_file_is_only_imported",
+                  "tests/run/test_first_start.py::test_a_backup_has_it"]
 
 # The suites whose second tier a change needs, by the beginning of its path. The first entry that fits counts. A test's
 # file needs its own suite, and any other path all suites.

@@ -28,6 +28,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
+#include "tools/file_replication/deferral.h"
 #include "tools/file_replication/overlap.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
@@ -55,6 +56,18 @@ static int open_current(const struct request *r, const char *path, sqlite3 **db)
     rv = sqlite3_exec(*db, "PRAGMA user_version", NULL, NULL, NULL);
     deadline_end();
     return rv == SQLITE_OK ? EXIT_OK : complain_sql(*db, path);
+}
+
+/* As open_current, for a backup that takes the files along. A first start may not have stored them all yet. */
+static int open_with_files(const struct request *r, const char *path, sqlite3 **db)
+{
+    char first[REAL_PATH_SIZE];
+    int rv = open_current(r, path, db);
+
+    if (rv == EXIT_OK && !r->stale) {
+        deferral_await(first_database_named(path, first));
+    }
+    return rv;
 }
 
 static void copy_owner(const char *path, const char *dest)
@@ -299,7 +312,7 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     if (overlap_check_backup(first_database_named(dir, first), dest, &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
-    rv = open_current(r, dir, &db);
+    rv = open_with_files(r, dir, &db);
     completeness = rv == EXIT_OK ? behind_log_warn(db, dir) : EXIT_OK; /* the list may lack a database */
     if (rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) != SQLITE_OK) {
         rv = complain_sql(db, dir);
@@ -368,7 +381,7 @@ static int back_up_beside_store(const struct request *r, const char *path, const
 {
     char **cells = NULL;
     sqlite3 *db = NULL;
-    int rv = open_current(r, path, &db), n = 0;
+    int rv = open_with_files(r, path, &db), n = 0;
     bool is_listed = rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) == SQLITE_OK;
     bool is_alone = is_listed && n >= 2 && n <= BACKUP_POINT_MAX && has_store(cells, 2);
     bool has_files = is_alone && access(row_at(cells, n)[PATH], W_OK) == 0;

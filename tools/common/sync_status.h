@@ -15,6 +15,10 @@
 #define SYNC_STATUS_LIST_SIZE 8192
 
 /* Why a member does not take the lock (tools/file_replication/agreement.h). The holder has only the first two. */
+/* In the column `is_chosen` of a store's table `member`: the member has files that are not stored yet (file_replication/deferral.h). */
+#define IS_DEFERRING 2
+#define DEFERRING_MEMBERS "(SELECT id FROM member WHERE is_chosen = 2)"
+
 enum sync_wait {
     SYNC_WAIT_NONE,
     SYNC_WAIT_FAILURE,

@@ -200,7 +200,7 @@ static const struct store_check {
         "files forget"},
     {FINDING_WARNING, CHECK_FILES_UNSTORED,
         "SELECT member, printf('Member %d has large files that are not stored yet: %s', member, " FIRST_PATHS
-        ") FROM " UNSTORED("="),
+        ") FROM " UNSTORED("=") " HAVING member NOT IN " DEFERRING_MEMBERS,
         "Commits do not wait for a new file over --files-max, so a failover now would lose it. One over 32 GiB is "
         "never "
         "stored: leave it out with --files-exclude, which also keeps that data out of failovers and backups. To see "

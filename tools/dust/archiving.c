@@ -35,6 +35,7 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "tools/file_replication/deferral.h"
 #include "tools/file_replication/overlap.h"
 #include "vfs/util/clock.h"
 
@@ -182,6 +183,7 @@ static int make_last_upload(void)
 
 static int start_archiver(const char *path, struct err *e)
 {
+    char first[REAL_PATH_SIZE];
     int rv;
 
     settings->archiver.path = path;
@@ -192,6 +194,7 @@ static int start_archiver(const char *path, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    deferral_await(first_database_named(path, first)); /* its first snapshot is to have every file */
     known_archives_note(&settings->archiver, settings->key_path, !settings->once);
     pthread_mutex_lock(&mutex);
     rv = module->start(&settings->archiver, &archiver, e);

@@ -2,6 +2,7 @@
 #include <string.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
@@ -18,7 +19,7 @@ static const struct action actions[] = {
         "UPDATE member SET is_chosen = (id = dust_id()) WHERE EXISTS(SELECT 1 FROM member m, state s WHERE m.id = "
         "dust_id() "
         "AND (m.names != s.names OR m.exclusions != s.exclusions OR (m.names != '' AND NOT EXISTS(SELECT 1 FROM "
-        "seeded))))",
+        "seeded)))) OR dust_id() NOT IN " DEFERRING_MEMBERS " AND EXISTS" DEFERRING_MEMBERS,
         "This member may now take the lock with its own files and flags. The others set aside what differs.",
         "there is nothing to choose: this member's `dust run` has the flags that are in force, or has not read its "
         "files yet. To change a file, do so on the machine that runs the program"},

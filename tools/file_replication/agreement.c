@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "tools/file_replication/deferral.h"
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/store.h"
 #include "vfs/util/clock.h"
@@ -23,7 +24,7 @@
 
 struct survey {
     int64_t n_entries, n_files, n_known, bytes;
-    bool has_news, prevails;
+    bool has_news, prevails, may_defer, omits_content;
     uint8_t digest[HASH_BYTES]; /* it does not depend on the order of a listing */
 };
 
@@ -58,7 +59,9 @@ static bool digest_file(struct sync *s, struct location *at, void *ctx)
 
     /* Directories, owners and times are left out, so that machines with the same content get the same digest. */
     if (!S_ISDIR(at->st.st_mode)) {
-        if (at->st.st_size <= SYNC_FILE_MAX) {
+        if (survey->may_defer && deferral_suits(s, at)) {
+            survey->omits_content = true; /* there is no other member to compare it with */
+        } else if (at->st.st_size <= SYNC_FILE_MAX) {
             e = file_entry_read(s, at, NULL);
         }
         survey->has_news = survey->has_news || e.mode == 0 || !file_entry_has_same_content(&e, &known.entry);
@@ -159,6 +162,7 @@ static struct survey survey_directories(struct sync *s)
         survey.has_news = true;
         randombytes_buf(survey.digest, sizeof survey.digest);
     } else {
+        survey.may_defer = survey.n_files != 0 && deferral_is_allowed(s);
         byte_progress_begin(&s->reading, "reading the files", survey.bytes);
         digest_directories(s, &survey);
         byte_progress_end(&s->reading);
@@ -213,6 +217,9 @@ void agreement_register(struct sync *s, struct agreement *a)
     struct survey survey;
 
     note_first_holder(s);
+    if (a->omits_content && !deferral_is_allowed(s)) { /* another member has come, and may have the same files */
+        a->epoch = 0;
+    }
     if (a->epoch == s->stored.epoch) {
         return;
     }
@@ -233,6 +240,7 @@ void agreement_register(struct sync *s, struct agreement *a)
         *a = (struct agreement){.epoch = s->stored.epoch,
             .has_digest = survey.has_news,
             .prevails = survey.prevails,
+            .omits_content = survey.omits_content,
             .heard_ms = clock_ms()};
     }
 }
@@ -330,7 +338,7 @@ static enum sync_wait judge(struct sync *s, struct agreement *a)
     int64_t chosen;
 
     if (!seeds && agreement_is_in_force(s)) {
-        return SYNC_WAIT_NONE;
+        return deferral_holds_back(s) ? SYNC_WAIT_SEEDER : SYNC_WAIT_NONE;
     }
 
     /* A choice of one member overrides the offers and the majority. But no member proceeds before it has made its offer
@@ -356,7 +364,7 @@ static enum sync_wait explain_seeder(struct sync *s, struct agreement *a)
 {
     sqlite3_stmt *row = sql_query(&s->store,
         "SELECT id, address, state = 'down', id NOT IN (SELECT member FROM temp.dust_programs) FROM " MEMBERS
-        " WHERE is_chosen OR (" SAME " AND epoch = ?3 AND digest IS NOT NULL) ORDER BY is_chosen IS 1 DESC, 3, 4",
+        " WHERE is_chosen OR (" SAME " AND epoch = ?3 AND digest IS NOT NULL) ORDER BY is_chosen IS TRUE DESC, 3, 4",
         "tti", SETTINGS(s), s->stored.epoch);
     bool is_down, is_absent;
 

@@ -24,6 +24,7 @@
 struct agreement {
     int64_t epoch;             /* of this member's row; 0: it has to be written */
     bool has_digest, prevails; /* in that row */
+    bool omits_content;        /* from that digest, of files that may be deferred (deferral.h) */
     uint64_t heard_ms;         /* when an offer was last expected from a member with a program */
     char reason[ERR_TEXT_MAX]; /* for a wait */
 };

@@ -22,6 +22,7 @@ struct capture {
     struct imports imports;
     struct costly_file costly[COSTLY_FILES_MAX];
     bool omits_nothing;   /* files over --files-max are read too */
+    bool defers;          /* but not those that deferral.h leaves out */
     bool has_listed;      /* a directory, since the caller has cleared this */
     bool has_read_link;   /* a file with several names, since the caller has cleared this */
     bool may_have_missed; /* a name was created, written and deleted unseen. It may have been a hard link */

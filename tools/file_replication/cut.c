@@ -345,7 +345,7 @@ static void read_rounds(struct sync *s, struct cut *c, uint64_t needed)
 static void mark_unstored(struct sync *s, struct capture *capture)
 {
     for (const struct large_file *f = capture->large.first; f != NULL; f = f->next) {
-        if (large_file_can_be_stored(f)) {
+        if (large_file_can_be_stored(f) && !f->is_deferred) {
             watcher_mark(s, &capture->watcher, f->key, CHANGE_DUE);
         }
     }
@@ -355,7 +355,7 @@ static bool has_unstored(const struct capture *capture)
 {
     const struct large_file *f = capture->large.first;
 
-    while (f != NULL && !large_file_can_be_stored(f)) {
+    while (f != NULL && (!large_file_can_be_stored(f) || f->is_deferred)) {
         f = f->next;
     }
     return f != NULL;

@@ -78,16 +78,23 @@ static void mark_parts(struct sync *s, struct watcher *w, const char *database)
     }
 }
 
+bool databases_are_importing(const struct imports *imports, const char *key)
+{
+    const struct import_under_way *import = imports->first;
+
+    while (import != NULL && strcmp(import->key, key) != 0) {
+        import = import->next;
+    }
+    return import != NULL;
+}
+
 /* Adds a database to the imports under way, unless it is listed already. */
 static void remember(struct sync *s, struct imports *imports, const char *database)
 {
     size_t size = strlen(database) + 1;
-    struct import_under_way *import = imports->first;
+    struct import_under_way *import;
 
-    while (import != NULL && strcmp(import->key, database) != 0) {
-        import = import->next;
-    }
-    if (import != NULL) {
+    if (databases_are_importing(imports, database)) {
         return;
     }
     import = malloc(sizeof *import + size);

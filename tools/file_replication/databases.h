@@ -34,6 +34,8 @@ struct imports {
 /* On the holder, before a path is read: is it to stay in the store as it is, because of an import? */
 bool databases_freeze(struct sync *s, struct imports *imports, struct watcher *w, const char *key);
 
+bool databases_are_importing(const struct imports *imports, const char *key);
+
 /* Marks the paths of the imports that have ended, so that the next cut reads them. */
 void databases_thaw(struct sync *s, struct imports *imports, struct watcher *w);
 void databases_forget_imports(struct imports *imports);

@@ -8,6 +8,7 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/common/complain.h"
+#include "tools/common/sync_status.h"
 #include "tools/common/text.h"
 #include "tools/database_file/names.h"
 #include "tools/file_replication/follow.h"
@@ -16,6 +17,8 @@
 #include "tools/file_replication/store.h"
 #include "tools/file_replication/stored_rights.h"
 #include "vfs/util/tree.h"
+
+#define WAS_DEFERRED "-2" /* as the token of a row of `unstored` (deferral.h) */
 
 /* Opens a saved store, and clears what refers to its former cluster. With another id, no machine's manifest is taken to
  * describe it. Returns false without a failure if it has no tables yet. */
@@ -26,7 +29,8 @@ static bool open_and_reset(struct sql *store, const char *path, struct err *e)
         return false;
     }
     return sql_script(store,
-        "BEGIN; DELETE FROM member; UPDATE unstored SET token = -1;" SKIPPED_STORE_TABLE
+        "BEGIN; UPDATE unstored SET token = CASE WHEN token = " WAS_DEFERRED " OR member IN " DEFERRING_MEMBERS
+        " THEN " WAS_DEFERRED " ELSE -1 END; DELETE FROM member;" SKIPPED_STORE_TABLE
         "DELETE FROM skipped WHERE token = 0 OR kind != 0; UPDATE OR REPLACE skipped SET token = -1;"
         "UPDATE state SET id = random(), holder = 0, token = 0; COMMIT");
 }
@@ -217,8 +221,12 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
     names_directory_of(store, settings.base);
     if (open_and_reset(&s->store, store, &s->error) && manifest_open_temporary(s) && sync_store_read_state(s)) {
         write_directories(s, top, is_database);
-        name_files(s, &s->store, "SELECT path FROM unstored",
+        name_files(s, &s->store, "SELECT path FROM unstored WHERE token != " WAS_DEFERRED,
             "is missing or out of date: it is larger than --files-max, and was not stored yet");
+        if (name_files(s, &s->store, "SELECT path FROM unstored WHERE token = " WAS_DEFERRED,
+                "is missing: the first start had not stored it yet. Use a later backup, or copy the file")) {
+            rv = EXIT_INCOMPLETE;
+        }
         name_files(s, &s->store, "SELECT DISTINCT path FROM skipped",
             "is missing or out of date: the member that ran the program could not read it");
         if (name_files(

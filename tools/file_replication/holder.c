@@ -12,6 +12,7 @@
 #include "tools/doctor/protection.h"
 #include "tools/file_replication/crash_remains.h"
 #include "tools/file_replication/database_status.h"
+#include "tools/file_replication/deferral.h"
 #include "tools/file_replication/deletions.h"
 #include "tools/file_replication/follow.h"
 #include "tools/file_replication/former_files.h"
@@ -197,8 +198,10 @@ static void store_first_version(struct sync *s, struct holder *h, bool has_new_f
     }
     byte_progress_begin(&s->reading, "storing the files", has_new_files ? s->offered_bytes : 0);
 
-    /* A directory that is seeded is stored whole, with its large files, before the program starts. */
+    /* A directory that is seeded is stored whole, with its large files, before the program starts. deferral.h has the exception. */
+    h->cut.capture.defers = has_new_files && deferral_is_allowed(s);
     cut_read(s, &h->cut, has_new_files, UINT64_MAX);
+    h->cut.capture.defers = false;
     byte_progress_end(&s->reading);
 
     /* The settings and the entries go into one transaction, so that no directory counts as seeded without its files. */
@@ -206,6 +209,11 @@ static void store_first_version(struct sync *s, struct holder *h, bool has_new_f
     sync_store_read_state(s);
     agreement_enact(s);
     withdraw_skipped(s);
+
+    /* An imported file leaves no tombstone if it was never stored. But the cluster has had files (agreement.h). */
+    if (large_files_have_deferred(&h->cut.capture.large)) {
+        sql_run(&s->store, "UPDATE state SET pruned_seq = max(pruned_seq, 1)", "");
+    }
     cut_publish(s, &h->cut, true);
 }
 
@@ -216,9 +224,8 @@ static void name_lost_files(struct sync *s)
     char path[FULL_PATH_SIZE];
 
     for (; row != NULL; row = sql_next(&s->store, row)) {
-        log_warning(
-            "%s is missing or incomplete: it is larger than --files-max, and member %s had not finished storing it. "
-            "Copy it from that machine, which sets it aside when it returns",
+        log_warning("%s is missing or incomplete: it is large, and member %s had not finished storing it. "
+                    "Copy it from that machine, which sets it aside when it returns",
             paths_full(s, sql_text(row, 0), path), sql_text(row, 1));
     }
     row = sql_query(
@@ -261,6 +268,7 @@ bool holder_settle(struct sync *s, struct holder *h, struct agreement *a, uint64
     waiters_remove_socket(s, s->local.token);
     s->local.token = (int64_t)token;
     databases_withdraw_imports(s); /* a drop would wait for the sockets' answer */
+    deferral_resume(s, &h->cut.capture.large);
     sync_store_upgrade(s);
     open_sockets(s, h);
     blind_spots_open(s, &h->blind_spots);
@@ -462,6 +470,7 @@ static void work_between_cuts(struct sync *s, struct holder *h, bool is_finishin
     }
     database_status_store_times(s);
     blind_spots_look(s, &h->blind_spots, c, is_finishing);
+    deferral_step(s, &c->large, &c->imports);
     h->has_work = large_files_step(s, &c->large, &c->watcher, is_finishing);
 }
 

@@ -7,6 +7,7 @@
 #include <time.h>
 #include <unistd.h>
 
+#include "tools/common/sync_status.h"
 #include "tools/file_replication/chunks.h"
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
@@ -213,6 +214,9 @@ static bool is_due(const struct large_file *f, bool is_finishing)
     if (f->kind == LARGE_UNSTORED && !large_file_can_be_stored(f)) {
         return false;
     }
+    if (f->is_deferred && !is_finishing && !f->is_flushed && now_ms < f->deferred_until_ms) {
+        return false;
+    }
     if (is_finishing || f->is_flushed || f->entry.mode != 0 || now_ms >= f->next_pass_ms) {
         return true;
     }
@@ -227,7 +231,9 @@ bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w
 
     /* Only one file is read in a step. One that a flush waits for comes first. */
     for (struct large_file *f = all->first; f != NULL; f = f->next) {
-        if (f->is_ready) {
+        if (f->is_importing) {
+            end_pass(f);
+        } else if (f->is_ready) {
             assert(f->noted.st_size <= SYNC_FILE_MAX);
             watcher_mark(s, w, f->key, CHANGE_DUE);
             has_marked = true;
@@ -252,6 +258,16 @@ bool large_files_have_chunks(const struct large_files *all)
     return f != NULL;
 }
 
+bool large_files_have_deferred(const struct large_files *all)
+{
+    const struct large_file *f = all->first;
+
+    while (f != NULL && !f->is_deferred) {
+        f = f->next;
+    }
+    return f != NULL;
+}
+
 /* Lists in the store the large files that this holder has not stored yet, so that the next holder can name them. */
 void large_files_publish(struct sync *s, const struct large_files *all)
 {
@@ -269,4 +285,6 @@ void large_files_publish(struct sync *s, const struct large_files *all)
                 s->member, s->local.token);
         }
     }
+    sql_run(&s->store, "UPDATE member SET is_chosen = ?1 * ?2 WHERE id = ?3 AND is_chosen IN (0, ?2)", "iii",
+        (int64_t)large_files_have_deferred(all), (int64_t)IS_DEFERRING, s->member);
 }

@@ -1,6 +1,6 @@
 /* large_files - the files that are read between cuts, a slice at a time, so that no commit waits for them.
  *
- * An *unstored* file is over --files-max, and has never been stored or flushed. Its chunks go ahead, and the store's table `unstored`
+ * An *unstored* file is over --files-max, or is deferred (deferral.h), and has never been stored or flushed. Its chunks go ahead, and the store's table `unstored`
  * names it meanwhile. For an *unverified* one, a cut has relied on what is known of its writers (reading.h), or
  * a write may have had no event (blind_spots.h).
  *
@@ -26,20 +26,23 @@ enum large_kind { LARGE_UNSTORED, LARGE_UNVERIFIED };
 struct large_file {
     struct large_file *next;
     enum large_kind kind;
-    bool is_flushed;            /* a flush waits for it */
-    bool is_ready, has_changed; /* since the pass began */
-    bool has_chunks;            /* that no entry refers to yet */
-    struct file_entry entry;    /* as far as the pass has come */
-    struct stat st;             /* when it began */
-    int64_t began_s;            /* by the wall clock */
-    struct stat noted;          /* at its last change */
-    uint64_t since_ms, changed_ms, next_pass_ms;
+    bool is_flushed;                /* a flush waits for it */
+    bool is_ready, has_changed;     /* since the pass began */
+    bool has_chunks;                /* that no entry refers to yet */
+    bool is_deferred, is_importing; /* see deferral.h */
+    struct file_entry entry;        /* as far as the pass has come */
+    struct stat st;                 /* when it began */
+    int64_t began_s;                /* by the wall clock */
+    struct stat noted;              /* at its last change */
+    uint64_t since_ms, changed_ms, next_pass_ms, deferred_until_ms;
     char key[];
 };
 
 struct large_files {
     struct large_file *first;
-    bool has_news; /* for the table `unstored` */
+    bool has_news;     /* for the table `unstored` */
+    bool has_deferred; /* these two are for deferral_step */
+    uint64_t next_look_ms;
 };
 
 struct large_file *large_files_find(const struct large_files *all, const char *key);
@@ -59,6 +62,7 @@ bool large_file_can_be_stored(const struct large_file *f);
 bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool is_finishing);
 
 bool large_files_have_chunks(const struct large_files *all);
+bool large_files_have_deferred(const struct large_files *all);
 
 /* Within a new version of the store. */
 void large_files_publish(struct sync *s, const struct large_files *all);

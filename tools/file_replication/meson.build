@@ -1,7 +1,7 @@
 # `dust run --files`. It is a part of the command. The first list needs no member, so the unit tests have it too.
 sync_decision_sources = files(
   'agreement.c', 'block_hashes.c', 'capture.c', 'chunks.c', 'crash_remains.c', 'cut.c', 'database_status.c', 'databases.c',
-  'entry.c', 'file_uses.c', 'follow.c', 'former_files.c', 'kept_edits.c', 'large_files.c',
+  'deferral.c', 'entry.c', 'file_uses.c', 'follow.c', 'former_files.c', 'kept_edits.c', 'large_files.c',
   'manifest.c', 'overwrites.c', 'packs.c', 'paths.c', 'reading.c', 'requests.c', 'same_disk.c', 'set_aside.c', 'settings.c', 'skipped.c',
   'sql.c', 'store.c', 'stored_rights.c', 'unseen_commits.c', 'watcher.c', 'write_out.c',
 )

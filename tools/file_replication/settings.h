@@ -34,6 +34,7 @@ struct sync_settings {
     const char *patterns; /* of --db, or NULL */
     uint64_t max_bytes;   /* a larger file is not waited for, unless it has been stored or flushed */
     bool is_ahead;        /* each file is read once, and may be stored torn. The next holder compares them all */
+    bool has_archive;
 
     /* Sorted, with a line break after each. Both are empty without --files. */
     char names[SYNC_LIST_SIZE], exclusions[SYNC_LIST_SIZE];

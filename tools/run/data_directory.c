@@ -11,6 +11,7 @@
 #include "raft/identity/owning_member.h"
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
+#include "tools/common/sync_status.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/destination.h"
@@ -317,8 +318,9 @@ void data_directory_describe(const struct request *r, const struct sync_settings
         "ELSE count(*) || ' databases (' || (SELECT group_concat(name, ', ') FROM (SELECT name " PROGRAMS_DATABASES
         " LIMIT " NAMED_DATABASES_MAX ")) || CASE WHEN count(*) > " NAMED_DATABASES_MAX
         " THEN ', ...)' ELSE ')' END END " PROGRAMS_DATABASES ") || "
-        "printf(', and %d other file%s (%.1f MB)', files, CASE files WHEN 1 THEN '' ELSE 's' END, bytes / 1e6) FROM "
-        "state";
+        "printf(', and %d other file%s (%.1f MB)', files, CASE files WHEN 1 THEN '' ELSE 's' END, bytes / 1e6) || "
+        "(SELECT CASE count(*) WHEN 0 THEN '' ELSE ', besides ' || count(*) || ' still to be imported or stored' END "
+        "FROM unstored WHERE member IN " DEFERRING_MEMBERS ") FROM state";
     char *found = ask_store(files, sql);
 
     if (found != NULL) {

@@ -121,6 +121,7 @@ int file_settings_make(struct launch_plan *plan)
     settings.max_bytes = r->files_max != 0 ? r->files_max : SYNC_NO_MAX_BYTES;
     name_member(&settings, plan->member);
     settings.is_ahead = getenv(AHEAD_VARIABLE) != NULL;
+    settings.has_archive = plan->host.archives;
 
     /* A failure here or in the loops is kept in `e`, and reported at the end. */
     add_directories(&settings, r, &e);
