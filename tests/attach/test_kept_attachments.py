@@ -1,6 +1,7 @@
 """A client process stays attached to an added database for a few seconds after its last close.
 
-Those seconds may be over at any point of a test. So a test that needs a kept attachment repeats its steps, or freezes the client."""
+Those seconds may be over at any point of a test. So a test that needs a kept attachment repeats its steps,
+or freezes the client."""
 import contextlib
 import os
 import shutil
@@ -73,7 +74,7 @@ def test_it_ends_by_itself(host, client):
     client.open(host.file("first.db"))  # so the reaper has no other work
     values(client)
     wait_until("the end of the attachment", lambda: not stores(client, "added.db"))
-    wait_until("a host without guests", lambda: not host.once("added.db", "SELECT 1 FROM dust_status WHERE name = 'attached_1'"))
+    host.await_state("added.db", "asleep")
 
 
 def test_only_the_last_few_are_kept(client):

@@ -36,7 +36,7 @@ SECOND_TIER = [
     "tests/attach/test_freed_members.py::test_a_thousand_members",
     "tests/attach/test_kept_attachments.py::test_it_ends_by_itself",
     "tests/attach/test_kept_attachments.py::test_it_does_not_follow_to_the_next_host",
-    "tests/run/test_first_start.py",
+    "tests/run/test_first_start.py", "tests/run/test_pause_beside_client.py",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
     "tests/cluster/test_instances.py::test_a_hundred_jobs_in_a_row",
     "tests/cluster/test_instances.py::test_sequences_of_deploys",

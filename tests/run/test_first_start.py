@@ -38,7 +38,8 @@ def unstored(machine):
 
 
 def await_nothing_deferred(machine):
-    wait_until("nothing is deferred", lambda: not unstored(machine) and not list(machine.data.glob("*-dust/*deferring")), 60)
+    wait_until("nothing is deferred",
+               lambda: not unstored(machine) and not list(machine.data.glob("*-dust/*deferring")), 60)
     assert in_store(machine, "SELECT * FROM member WHERE is_chosen") == []
 
 
@@ -134,10 +135,11 @@ def test_no_other_member_goes_on_without_it(box):
     with DataSite(box) as site:
         holder = site.start("--election", "300ms")
         others = site.besides(holder)
-        wait_until("three voters", lambda: in_store(holder, "SELECT count(*) FROM dust_members WHERE role = 'voter'") == [[3]], 60)
+        voters = "SELECT count(*) FROM dust_members WHERE role = 'voter'"
+        wait_until("three voters", lambda: in_store(holder, voters) == [[3]], 60)
         in_store(holder, "UPDATE member SET is_chosen = 2 WHERE id = dust_id()")
-        in_store(holder, "INSERT INTO unstored SELECT CAST(substr(path, 1, 8) || '/large.db' AS BLOB), 'large.db', dust_id(), token "
-                         "FROM entry, state LIMIT 1")
+        in_store(holder, "INSERT INTO unstored SELECT CAST(substr(path, 1, 8) || '/large.db' AS BLOB), "
+                         "'large.db', dust_id(), token FROM entry, state LIMIT 1")
         holder.kill()
         for other in others:
             other.says("has the files, and is to store them first")
