@@ -116,14 +116,16 @@ def test_a_start_after_a_kill_stores_it(site):
     assert m.query("large.db", SIZE) == [BYTES]
 
 
-def test_a_kill_during_the_import_loses_nothing(site):
+@pytest.mark.parametrize("moment", ["labelled", "marked"])
+def test_a_kill_during_the_import_loses_nothing(site, moment):
     m = start(site[0])
     m.run.start("open", conn="large", path=str(m.data / "large.db"))
 
     def is_marked():
         with open(m.data / "large.db", "rb") as file:
             return file.read(19)[18] > 2
-    wait_until("the import has marked the file", is_marked, every=0.001)
+    wait_until(moment, is_marked if moment == "marked" else (m.data / "large.db-dust/database").exists, every=0.001)
+    m.process.p.kill()
     start(m.kill())
     await_nothing_deferred(m)
     assert m.databases().get("large.db") in ("awake", "asleep") or "large.db" in m.stored()
