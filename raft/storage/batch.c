@@ -3,11 +3,31 @@
 #include <sodium.h>
 #include <string.h>
 
+#include "vfs/format/page_sum.h"
 #include "vfs/util/bytes.h"
 
 #define HASH_SIZE 16u
 #define MAGIC "dustlog1"
+#define MAGIC_SUMMED "dustlog2"
 #define MAGIC_SIZE 8u
+
+static void hash_batch(uint8_t out[HASH_SIZE], const uint8_t *p, const struct batch *b, const uint8_t key[BATCH_KEY_SIZE])
+{
+    uint8_t brief[BATCH_HEAD - HASH_SIZE + 8];
+
+    if (!b->is_summed) {
+        crypto_generichash(out, HASH_SIZE, p + HASH_SIZE, b->size - HASH_SIZE, key, BATCH_KEY_SIZE);
+        return;
+    }
+    memcpy(brief, p + HASH_SIZE, BATCH_HEAD - HASH_SIZE);
+    put64(brief + BATCH_HEAD - HASH_SIZE, page_sum(p + BATCH_HEAD, b->size - BATCH_HEAD));
+    crypto_generichash(out, HASH_SIZE, brief, sizeof brief, key, BATCH_KEY_SIZE);
+}
+
+static bool has_magic(const uint8_t *p, const char *magic)
+{
+    return memcmp(p + HASH_SIZE, magic, MAGIC_SIZE) == 0;
+}
 
 size_t batch_put(uint8_t *buf, size_t at, const struct batch_entry *entry)
 {
@@ -28,7 +48,7 @@ size_t batch_seal(uint8_t *buf, const struct batch *b, const uint8_t key[BATCH_K
 {
     size_t whole = batch_blocks(b->size);
 
-    memcpy(buf + 16, MAGIC, MAGIC_SIZE);
+    memcpy(buf + 16, b->is_summed ? MAGIC_SUMMED : MAGIC, MAGIC_SIZE);
     put64(buf + 24, b->seq);
     put64(buf + 32, b->follows);
     put64(buf + 40, b->first);
@@ -37,13 +57,13 @@ size_t batch_seal(uint8_t *buf, const struct batch *b, const uint8_t key[BATCH_K
     put32(buf + 60, b->size);
     put64(buf + 64, b->kind);
     memset(buf + b->size, 0, whole - b->size);
-    crypto_generichash(buf, HASH_SIZE, buf + HASH_SIZE, b->size - HASH_SIZE, key, BATCH_KEY_SIZE);
+    hash_batch(buf, buf, b, key);
     return whole;
 }
 
 bool batch_begins(const uint8_t *p, size_t len)
 {
-    return len >= BATCH_HEAD && memcmp(p + HASH_SIZE, MAGIC, MAGIC_SIZE) == 0;
+    return len >= BATCH_HEAD && (has_magic(p, MAGIC) || has_magic(p, MAGIC_SUMMED));
 }
 
 /* Whoever knows the key wrote it; but a program that has gone wrong knows it too. */
@@ -81,7 +101,8 @@ bool batch_open(const uint8_t *p, size_t len, const uint8_t key[BATCH_KEY_SIZE],
     if (b.size < BATCH_HEAD || b.size > len || b.size > BATCH_MAX || get64(p + 64) > BATCH_ANEW) {
         return false;
     }
-    crypto_generichash(hash, HASH_SIZE, p + HASH_SIZE, b.size - HASH_SIZE, key, BATCH_KEY_SIZE);
+    b.is_summed = has_magic(p, MAGIC_SUMMED);
+    hash_batch(hash, p, &b, key);
     if (memcmp(hash, p, HASH_SIZE) != 0 || !holds_together(p, &b)) {
         return false;
     }

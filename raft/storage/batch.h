@@ -5,8 +5,9 @@
  * touches a block that holds what was acknowledged before.
  *
  * Format, little-endian; a block has 4096 bytes:
- *     0  16  BLAKE2b-128 of what follows, up to `size`, keyed with the log's key
- *    16   8  magic "dustlog1"
+ *     0  16  BLAKE2b-128, keyed with the log's key. In format 1, of what follows, up to `size`. In format 2, of the rest of
+ *            the head, and of 8 bytes with the page_sum (XXH3) of the entries
+ *    16   8  magic "dustlog1", or "dustlog2" in format 2
  *    24   8  seq: of this batch; those of one log only rise. life of the log << 40, plus a number
  *    32   8  follows: the seq of the batch before; 0: there is none
  *    40   8  first: the index of its first entry; entries of earlier batches from here on are void
@@ -17,7 +18,9 @@
  *    65   7  zeros
  *    72      for each entry: term 8, size 4, type 1, zeros 3; then its bytes, and zeros up to a multiple of 8
  *
- * The key keeps bytes of a user's, which lie in entries, from being taken for a batch.
+ * The key keeps bytes of a user's, which lie in entries, from being taken for a batch. It only has to cover the head for that.
+ * The entries are checked against accidents, for which format 2 is many times faster. A log may have batches of both formats;
+ * log.h says when it uses which.
  *
  * Pure functions; any thread. */
 #ifndef DUST_RAFT_BATCH_H
@@ -40,6 +43,7 @@ struct batch {
     uint64_t seq, follows, first, floor;
     uint32_t n, size;
     enum batch_kind kind;
+    bool is_summed; /* it has format 2 */
 };
 
 struct batch_entry {

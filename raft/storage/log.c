@@ -407,6 +407,7 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     b.seq = l->seq >> BATCH_LIFE_SHIFT == l->life ? l->seq + 1 : (l->life << BATCH_LIFE_SHIFT) + 1;
     pthread_mutex_lock(&l->mutex);
     b.floor = l->floor;
+    b.is_summed = l->may_sum;
     pthread_mutex_unlock(&l->mutex);
     whole = batch_seal(l->buf, &b, l->key);
     assert(b.size <= BATCH_MAX);
@@ -428,6 +429,7 @@ static int write_batch(struct log *l, struct at *at, struct err *e)
     pthread_mutex_lock(&l->mutex);
     if (is_large) {
         note_places(l, f, &b);
+        l->wants_sums = true;
     }
     l->files.is_streaming = is_large;
     f->used += whole;
@@ -575,6 +577,24 @@ static int write_last_again(struct log *l, struct err *e)
     }
     rv = rv == DUST_OK ? log_file_open(f, l->dir, e) : rv;
     return rv == DUST_OK ? log_file_write(f, l->buf, f->used - l->last_at, l->last_at, e) : rv;
+}
+
+bool log_wants_sums(struct log *l)
+{
+    bool wants_sums;
+
+    pthread_mutex_lock(&l->mutex);
+    wants_sums = l->wants_sums;
+    pthread_mutex_unlock(&l->mutex);
+    return wants_sums;
+}
+
+void log_allow_sums(struct log *l)
+{
+    pthread_mutex_lock(&l->mutex);
+    assert(l->wants_sums);
+    l->may_sum = true;
+    pthread_mutex_unlock(&l->mutex);
 }
 
 void log_measure(struct log *l, struct times *flushes)

@@ -71,6 +71,11 @@ void log_content_free(struct log_content *c);
 int log_begin(const char *dir, const uint8_t key[BATCH_KEY_SIZE], uint64_t life, const struct raft_entry *entry,
     struct err *e);
 
+/* Has a large batch been written, or one of format 2 been found (batch.h)? Then the log's owner should make earlier releases refuse
+ * the log, and call log_allow_sums once that is durable. All later batches have format 2. */
+bool log_wants_sums(struct log *l);
+void log_allow_sums(struct log *l);
+
 /* Before log_start: where the times of its writes are added up. */
 void log_measure(struct log *l, struct times *flushes);
 

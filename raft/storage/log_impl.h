@@ -73,6 +73,7 @@ struct log {
     struct log_files files; /* log_load has them without it: there is no thread yet */
     struct log_op *queue, **queue_tail, *done, **done_tail;
     uint64_t floor;
+    bool wants_sums, may_sum; /* see log_wants_sums */
     bool here;    /* the loop writes, and looks for itself what is done */
     bool called; /* the thread is to write what is queued */
     bool writing; /* whoever has set it has key, seq, anew, buf, flush_us and files.current to itself */

@@ -61,6 +61,7 @@ static int scan(struct search *s, struct log_file *f, const uint8_t *p)
             at += BATCH_BLOCK;
             continue;
         }
+        s->log->wants_sums = s->log->wants_sums || b.is_summed;
         if (b.seq > highest) {
             highest = b.seq;
             rv = note(s, &b, f, at);

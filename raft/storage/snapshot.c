@@ -15,11 +15,16 @@
 #define MAGIC "dustsnap"
 #define HEAD 40u
 #define HASH_SIZE 16u
+#define INDEX_IN_PREFIX ((uint64_t)1 << 62)
+#define PREFIX_MAGIC "dsnp\xff\xff\xff\xff"
+#define PREFIX_SIZE 16u
 
-int snapshot_save(const char *dir, const uint8_t key[BATCH_KEY_SIZE], const struct raft_snapshot *s, struct err *e)
+int snapshot_save(const char *dir, const uint8_t key[BATCH_KEY_SIZE], const struct raft_snapshot *s,
+    enum snapshot_format format, struct err *e)
 {
     struct raft_buffer conf = {0};
-    size_t n = HEAD + HASH_SIZE;
+    bool has_prefix = format == SNAPSHOT_OF_SUMMED_LOG;
+    size_t n = HEAD + (has_prefix ? PREFIX_SIZE : 0) + HASH_SIZE;
     uint8_t *p, *at;
     int rv = servers_encode(&s->configuration, &conf);
 
@@ -37,13 +42,18 @@ int snapshot_save(const char *dir, const uint8_t key[BATCH_KEY_SIZE], const stru
                                      : err_set(e, DUST_NOMEM, "out of memory");
     }
     memcpy(p, MAGIC, 8);
-    put64(p + 8, s->index);
+    put64(p + 8, has_prefix ? INDEX_IN_PREFIX : s->index);
     put64(p + 16, s->term);
     put64(p + 24, s->configuration_index);
     put32(p + 32, (uint32_t)conf.len);
     put32(p + 36, (uint32_t)(n - HEAD - conf.len - HASH_SIZE));
     memcpy(p + HEAD, conf.base, conf.len);
     at = p + HEAD + conf.len;
+    if (has_prefix) {
+        memcpy(at, PREFIX_MAGIC, 8);
+        put64(at + 8, s->index);
+        at += PREFIX_SIZE;
+    }
     for (unsigned i = 0; i < s->n_bufs; i++) {
         memcpy(at, s->bufs[i].base, s->bufs[i].len);
         at += s->bufs[i].len;
@@ -72,7 +82,7 @@ int snapshot_decode(struct raft_snapshot **out, const uint8_t *data, size_t len,
 {
     struct raft_snapshot *s;
     uint8_t hash[HASH_SIZE];
-    uint64_t conf, content;
+    uint64_t conf, content, index;
     int rv;
 
     if (len < HEAD + HASH_SIZE || len > SNAPSHOT_FILE_MAX || memcmp(data, MAGIC, 8) != 0) {
@@ -81,15 +91,22 @@ int snapshot_decode(struct raft_snapshot **out, const uint8_t *data, size_t len,
     conf = get32(data + 32);
     content = get32(data + 36);
     crypto_generichash(hash, HASH_SIZE, data, len - HASH_SIZE, key, BATCH_KEY_SIZE);
-    if (conf + content != len - HEAD - HASH_SIZE || memcmp(hash, data + len - HASH_SIZE, HASH_SIZE) != 0 ||
-        get64(data + 8) == 0) {
+    if (conf + content != len - HEAD - HASH_SIZE || memcmp(hash, data + len - HASH_SIZE, HASH_SIZE) != 0) {
+        return DUST_CORRUPT;
+    }
+    index = get64(data + 8);
+    if (index == INDEX_IN_PREFIX && content >= PREFIX_SIZE && memcmp(data + HEAD + conf, PREFIX_MAGIC, 8) == 0) {
+        index = get64(data + HEAD + conf + 8);
+        content -= PREFIX_SIZE;
+    }
+    if (index == 0) {
         return DUST_CORRUPT;
     }
     s = raft_calloc(1, sizeof *s);
     if (s == NULL) {
         return DUST_NOMEM;
     }
-    s->index = get64(data + 8);
+    s->index = index;
     s->term = get64(data + 16);
     s->configuration_index = get64(data + 24);
     rv = servers_decode(data + HEAD, (size_t)conf, &s->configuration);
@@ -102,7 +119,7 @@ int snapshot_decode(struct raft_snapshot **out, const uint8_t *data, size_t len,
         snapshot_free(s);
         return rv != DUST_OK ? rv : DUST_NOMEM;
     }
-    memcpy(s->bufs[0].base, data + HEAD + conf, (size_t)content);
+    memcpy(s->bufs[0].base, data + len - HASH_SIZE - content, (size_t)content);
     *out = s;
     return DUST_OK;
 }

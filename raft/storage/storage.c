@@ -10,6 +10,10 @@
  * An erasure (health/erasure.c) has to outlast a crash. Until the next snapshot, the entry that has ordered it is applied again.
  * So each snapshot is preceded by the empty file `erase` while one is unfinished, and a start that finds that file orders another.
  *
+ * Version 0.8.0 does not see batches of format 2, and would take the log for a shorter one. It refuses a snapshot of format 2. So
+ * such a snapshot is durable before the first such batch is written, and every snapshot has that format while one may be on
+ * disk. A member that has never had a large batch needs neither, and a process of 0.8.0 can still take it over.
+ *
  *   opened ──load──▶ loaded ──start──▶ running ──close──▶ closing ──the thread has ended, no job is left──▶ closed
  *      └──close──────────┴──────────────────────────────────────────────────────────────────────────────────▲ */
 #include "raft/storage/storage.h"
@@ -45,6 +49,7 @@ struct job {
             const struct raft_snapshot *snapshot;
             unsigned trailing;
             bool is_erasing;
+            enum snapshot_format format;
         } put;
         struct {
             struct raft_io_snapshot_get *req;
@@ -268,7 +273,7 @@ static void put_run(struct work *work)
         j->result = smallfile_save(j->storage->dir, ERASE_NAME, "", 0, &j->err);
     }
     if (j->result == DUST_OK) {
-        j->result = snapshot_save(j->storage->dir, j->storage->term.key, j->put.snapshot, &j->err);
+        j->result = snapshot_save(j->storage->dir, j->storage->term.key, j->put.snapshot, j->put.format, &j->err);
     }
 }
 
@@ -302,6 +307,9 @@ static void put_done(struct work *work)
 
     assert(s->jobs > 0);
     s->jobs--;
+    if (stored && j->put.format == SNAPSHOT_OF_SUMMED_LOG) {
+        log_allow_sums(s->log);
+    }
     if (stored && j->put.trailing != 0 && index > j->put.trailing) {
         log_release(s->log, index - j->put.trailing);
         tend(s);
@@ -322,6 +330,7 @@ void storage_put(struct storage *s, unsigned trailing, struct raft_io_snapshot_p
     }
     s->put = (struct job){.storage = s, .work.data = &s->put,
         .put = {.req = req, .cb = cb, .snapshot = snapshot, .trailing = trailing, .is_erasing = is_erasing(s)}};
+    s->put.put.format = log_wants_sums(s->log) ? SNAPSHOT_OF_SUMMED_LOG : SNAPSHOT_PLAIN;
     if (trailing == 0) {
         s->installing = true;
         s->anew = true;

@@ -1,10 +1,13 @@
 """A cluster of the previous release is upgraded one member at a time. An older member is refused."""
 import os
 import re
+import subprocess
+from pathlib import Path
 
 import pytest
 
 import old_release
+import raftlog
 import tool
 from cluster import ROOT, wait_until
 
@@ -171,6 +174,37 @@ def test_processes_of_both_releases_share_a_member(box, host_is_old):
     for table in "dust_log", "dust_archives", "dust_starts":
         assert client.sql("SELECT * FROM " + table) == host.sql("SELECT * FROM " + table)
     assert client.sql("SELECT id FROM dust_reports") == [(host.id(),)]
+
+
+def test_the_previous_release_refuses_a_log_of_format_2_and_leaves_it_alone(box):
+    a = box.member("a").create()
+    folder = a.path + "-dust/raft"
+    a.sql("CREATE TABLE t(x)")
+
+    def has_summed_batches():
+        a.sql("INSERT INTO t VALUES(randomblob(3000000))")
+        return raftlog.log(folder)[-1].is_summed
+
+    def content():
+        return {name: Path(folder, name).read_bytes() for name in os.listdir(folder)}
+
+    wait_until("the log has format 2", has_summed_batches)
+    a.sql("INSERT INTO t VALUES('last')")
+    n_rows = a.one("SELECT count(*) FROM t")
+
+    # The previous release can still be a client.
+    client = old_member(box, "client", PREVIOUS, path=a.path).again()
+    assert client.one("SELECT count(*) FROM t") == n_rows
+    assert client.end() == 0
+    a.kill9()
+    before = content()
+    refusal = subprocess.run([old_release.built(PREVIOUS, "dust"), "sql", "SELECT 1 FROM t", a.path],
+                             capture_output=True, text=True)
+    assert refusal.returncode != 0 and "written by a newer version of dust" in refusal.stderr, refusal.stderr
+    assert "corrupt" not in refusal.stderr
+    assert content() == before
+    a.restart()
+    assert a.one("SELECT count(*) FROM t") == n_rows
 
 
 def test_an_older_member_and_joiner_are_refused_and_the_cluster_goes_on(box):

@@ -5,11 +5,13 @@
  *   1  the same, with magic and hash put right
  *   2  the same, with the size (all there is, as far as whole entries go) and the number of the entries put right, too
  *   3  a batch, described by the rest, is written; it must be read as what it was
- * Bits 2 and 3: there are that many times 300 bytes of something else behind it. The next three bytes: which byte is
- * changed of what was read, and by what; a changed one is never taken.
+ * Bits 2 and 3: there are that many times 300 bytes of something else behind it. Bit 4: it has format 2. The next three bytes:
+ * which byte is changed of what was read, and by what; a changed one is never taken.
  *
  * A second reader, written from the format, agrees on whether it is a batch and on what is in it; and what is read can
  * be written again, which gives the same bytes, save that those between entries are zeros then. */
+#include <xxhash.h>
+
 #include "raft/storage/batch.h"
 #include "tests/fuzz/fuzz.h"
 
@@ -28,9 +30,23 @@ struct image {
 
 /* ---- the second reader ---- */
 
+static bool has_magic(const uint8_t *p, size_t len)
+{
+    return len >= HEAD && memcmp(p + 16, "dustlog", 7) == 0 && (p[23] == '1' || p[23] == '2');
+}
+
 static void hash_of(uint8_t out[16], const uint8_t *p, size_t size)
 {
-    blake_keyed(out, p + 16, size - 16, key);
+    uint64_t sum = XXH3_64bits(p + HEAD, size - HEAD);
+    uint8_t brief[64];
+
+    if (p[23] == '1') {
+        blake_keyed(out, p + 16, size - 16, key);
+        return;
+    }
+    memcpy(brief, p + 16, 56);
+    le_put(brief + 56, sum != 0 ? sum : 1, 8);
+    blake_keyed(out, brief, sizeof brief, key);
 }
 
 static size_t up(size_t n, size_t to)
@@ -60,7 +76,7 @@ static bool is_batch(const uint8_t *p, size_t len)
     uint64_t size, first;
     uint32_t n;
 
-    if (len < HEAD || memcmp(p + 16, "dustlog1", 8) != 0) {
+    if (!has_magic(p, len)) {
         return false;
     }
     size = le_get(p + 60, 4);
@@ -89,7 +105,7 @@ static void check_head(const struct batch *b, const uint8_t *p)
 {
     check(b->seq == le_get(p + 24, 8) && b->follows == le_get(p + 32, 8) && b->first == le_get(p + 40, 8));
     check(b->floor == le_get(p + 48, 8) && b->n == le_get(p + 56, 4) && b->size == le_get(p + 60, 4));
-    check((uint64_t)b->kind == le_get(p + 64, 8));
+    check((uint64_t)b->kind == le_get(p + 64, 8) && b->is_summed == (p[23] == '2'));
 }
 
 /* The entries are those that stand there, and written again they make the same batch. */
@@ -149,7 +165,7 @@ static struct image image_of(struct input *in, size_t behind)
     return image;
 }
 
-static void put_right(struct image *image, size_t len, bool all)
+static void put_right(struct image *image, size_t len, bool all, bool is_summed)
 {
     uint8_t *p = image->p;
     uint64_t size;
@@ -158,7 +174,7 @@ static void put_right(struct image *image, size_t len, bool all)
     if (len < HEAD) {
         return;
     }
-    memcpy(p + 16, "dustlog1", 8);
+    memcpy(p + 16, is_summed ? "dustlog2" : "dustlog1", 8);
     if (all) {
         le_put(p + 60, walk(p, len, &n), 4);
         le_put(p + 56, n, 4);
@@ -196,13 +212,14 @@ static size_t room_of(const struct batch_entry *x)
 }
 
 /* A batch that the rest of the input describes; *wanted and x: what must be read. */
-static struct image written(struct input *in, size_t behind, struct batch *wanted, struct batch_entry *x)
+static struct image written(struct input *in, size_t behind, bool is_summed, struct batch *wanted, struct batch_entry *x)
 {
     const uint8_t *bytes = some_bytes();
     struct image image;
     size_t at = HEAD, end;
 
     *wanted = (struct batch){.kind = input_number(in, 1) & 1 ? BATCH_ANEW : BATCH_FOLLOWS, .size = HEAD};
+    wanted->is_summed = is_summed;
     wanted->follows = some_number(in);
     wanted->follows -= wanted->follows == UINT64_MAX;
     wanted->seq = wanted->follows + 1 + some_number(in);
@@ -259,14 +276,14 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     struct batch_entry entries[ENTRIES_MAX];
     struct batch b, wanted;
     struct image image;
-    bool taken;
+    bool is_summed = (choices & 16) != 0, taken;
 
     if (how == 3) {
-        image = written(&in, behind, &wanted, entries);
+        image = written(&in, behind, is_summed, &wanted, entries);
     } else {
         image = image_of(&in, behind);
         if (how != 0) {
-            put_right(&image, image.len - behind, how == 2);
+            put_right(&image, image.len - behind, how == 2, is_summed);
         }
     }
     taken = open_untouched(image.p, image.len, key, &b);
@@ -276,7 +293,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
         check_entries(&b, image.p);
         check_whole(&b, image.p, at, by);
     } else {
-        check(batch_begins(image.p, image.len) == (image.len >= HEAD && memcmp(image.p + 16, "dustlog1", 8) == 0));
+        check(batch_begins(image.p, image.len) == has_magic(image.p, image.len));
     }
     if (how == 3) {
         check_written(&b, image.p, &wanted, entries);

@@ -122,6 +122,19 @@ static void configuration(const uint8_t *data, size_t len, unsigned refused)
 
 /* ---- snapshots ---- */
 
+/* The bytes that format 2 has before the content, in a file whose lengths are right. */
+static size_t prefix_of(const uint8_t *p)
+{
+    bool has_room = le_get(p + 8, 8) == (uint64_t)1 << 62 && le_get(p + 36, 4) >= 16;
+
+    return has_room && memcmp(p + HEAD + le_get(p + 32, 4), "dsnp\xff\xff\xff\xff", 8) == 0 ? 16 : 0;
+}
+
+static uint64_t index_of(const uint8_t *p)
+{
+    return le_get(prefix_of(p) != 0 ? p + HEAD + le_get(p + 32, 4) + 8 : p + 8, 8);
+}
+
 /* The second reader. *used: of the configuration. */
 static int snapshot_code(const uint8_t *p, size_t len, size_t *used)
 {
@@ -136,20 +149,20 @@ static int snapshot_code(const uint8_t *p, size_t len, size_t *used)
     if (memcmp(p + len - HASH, hash, HASH) != 0 || HEAD + conf + le_get(p + 36, 4) + HASH != len) {
         return DUST_CORRUPT;
     }
-    return servers_code(p + HEAD, (size_t)conf, used);
+    return index_of(p) == 0 ? DUST_CORRUPT : servers_code(p + HEAD, (size_t)conf, used);
 }
 
 static void check_snapshot(const struct raft_snapshot *s, const uint8_t *p, size_t len, size_t used)
 {
-    size_t conf = (size_t)le_get(p + 32, 4), content = len - HEAD - conf - HASH, at = HEAD;
+    size_t conf = (size_t)le_get(p + 32, 4), content = len - HEAD - conf - prefix_of(p) - HASH, at = HEAD;
     struct raft_buffer buf;
 
-    check(s->index == le_get(p + 8, 8) && s->term == le_get(p + 16, 8) && s->configuration_index == le_get(p + 24, 8));
+    check(s->index == index_of(p) && s->term == le_get(p + 16, 8) && s->configuration_index == le_get(p + 24, 8));
     check_servers(&s->configuration, p + HEAD);
     check(s->n_bufs == 1 && s->bufs != NULL && s->bufs[0].base != NULL && s->bufs[0].len == content);
-    check(content == 0 || memcmp(s->bufs[0].base, p + HEAD + conf, content) == 0);
+    check(content == 0 || memcmp(s->bufs[0].base, p + HEAD + conf + prefix_of(p), content) == 0);
     buf = encoded(&s->configuration, used);
-    if (buf.len == conf && all_are(p + HEAD + used, 0, conf - used)) {
+    if (prefix_of(p) == 0 && buf.len == conf && all_are(p + HEAD + used, 0, conf - used)) {
         uint8_t *again = must_alloc(len);
 
         memcpy(again, "dustsnap", 8);

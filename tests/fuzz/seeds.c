@@ -747,7 +747,7 @@ static void snapshot_seeds(void)
 
         check(raft_configuration_add(&s.configuration, 7 + i, addresses[i], (int)(i + 1) % 3) == 0);
         buf.len = i == 1 ? 0 : sizeof content;
-        check(snapshot_save(dir, key, &s, NULL) == DUST_OK);
+        check(snapshot_save(dir, key, &s, SNAPSHOT_PLAIN, NULL) == DUST_OK);
         f = fopen(path, "rb");
         check(f != NULL);
         n = fread(file, 1, sizeof file, f);

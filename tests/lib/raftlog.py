@@ -1,5 +1,6 @@
 """A member's log as it lies on disk (raft/storage/batch.h, raft/storage/termfile.h), read without dust: for tests that look at it, or
 damage it. Damaged files are no error here: what is not whole is not there."""
+import ctypes
 import hashlib
 import os
 import re
@@ -17,6 +18,7 @@ class Batch:
     def __init__(self, path, at, raw, seq, follows, first, floor, n, size, kind):
         self.path, self.at, self.seq, self.follows, self.first, self.floor = path, at, seq, follows, first, floor
         self.n, self.size, self.anew = n, size, kind == 1
+        self.is_summed = raw[16:24] == b"dustlog2"
         self.last = first + n - 1
         self.end = at + (size + BLOCK - 1) // BLOCK * BLOCK
         self.name = os.path.basename(path)
@@ -41,6 +43,15 @@ def files(folder):
     return sorted((f for f in os.listdir(folder) if re.fullmatch(r"log-\d+", f)), key=lambda f: int(f[4:]))
 
 
+def hash_of(raw, key):
+    covered = raw[16:]
+    if raw[16:24] == b"dustlog2":
+        xxh3 = ctypes.CDLL("libxxhash.so.0").XXH3_64bits
+        xxh3.argtypes, xxh3.restype = [ctypes.c_char_p, ctypes.c_size_t], ctypes.c_uint64
+        covered = raw[16:HEAD.size] + struct.pack("<Q", xxh3(raw[HEAD.size:], len(raw) - HEAD.size) or 1)
+    return hashlib.blake2b(covered, digest_size=16, key=key).digest()
+
+
 def batch_at(path, at, data, key, begin=0):
     """The one that begins there, or None. begin: of the data in the file."""
     if at - begin + HEAD.size > len(data):
@@ -48,9 +59,9 @@ def batch_at(path, at, data, key, begin=0):
     hash_, magic, *fields = HEAD.unpack_from(data, at - begin)
     size = fields[5]
     raw = bytes(data[at - begin:at - begin + size])
-    if magic != b"dustlog1" or not HEAD.size <= size == len(raw):
+    if magic not in (b"dustlog1", b"dustlog2") or not HEAD.size <= size == len(raw):
         return None
-    return Batch(path, at, raw, *fields) if hashlib.blake2b(raw[16:], digest_size=16, key=key).digest() == hash_ else None
+    return Batch(path, at, raw, *fields) if hash_of(raw, key) == hash_ else None
 
 
 def batches_of(path, key):
@@ -100,7 +111,7 @@ def seal(key, seq, follows, first, floor, entries, anew=False):
     body = b"".join(ENTRY.pack(term, len(data), type_) + data + bytes(-len(data) % 8) for term, type_, data in entries)
     size = HEAD.size + len(body)
     raw = HEAD.pack(b"", b"dustlog1", seq, follows, first, floor, len(entries), size, anew) + body
-    raw = hashlib.blake2b(raw[16:], digest_size=16, key=key).digest() + raw[16:]
+    raw = hash_of(raw, key) + raw[16:]
     return raw + bytes(-size % BLOCK)
 
 

@@ -13,6 +13,7 @@
 
 static const uint8_t key[BATCH_KEY_SIZE] = "a key", other_key[BATCH_KEY_SIZE] = "another key";
 static uint8_t buf[4 * BATCH_BLOCK];
+static bool is_summed; /* the tests run once for each format */
 
 /* Three entries, of 0, 13 and `last` bytes. */
 static struct batch make(size_t last, size_t *whole)
@@ -33,6 +34,7 @@ static struct batch make(size_t last, size_t *whole)
     }
     free(data);
     b.size = (uint32_t)at;
+    b.is_summed = is_summed;
     *whole = batch_seal(buf, &b, key);
     return b;
 }
@@ -55,7 +57,7 @@ static void test_comes_out(void **state)
         assert_int_equal(buf[whole], 0xee);
         assert_true(batch_open(buf, b.size, key, &out));
         assert_true(out.seq == b.seq && out.follows == b.follows && out.first == 100 && out.floor == 40);
-        assert_true(out.n == 3 && out.size == b.size && out.kind == BATCH_FOLLOWS);
+        assert_true(out.n == 3 && out.size == b.size && out.kind == BATCH_FOLLOWS && out.is_summed == is_summed);
         assert_true(batch_next(buf, &out, &at, &e) && e.term == 2 && e.type == 1 && e.size == 0);
         assert_true(batch_next(buf, &out, &at, &e) && e.term == 2 && e.type == 2 && e.size == 13);
         assert_memory_equal(e.data, "thirteen byte", 13);
@@ -135,5 +137,9 @@ int main(void)
     if (sodium_init() < 0) {
         return 1;
     }
+    if (cmocka_run_group_tests(tests, NULL, NULL) != 0) {
+        return 1;
+    }
+    is_summed = true;
     return cmocka_run_group_tests(tests, NULL, NULL);
 }

@@ -36,7 +36,7 @@ static void save(void)
     struct raft_snapshot s = sample();
     struct err e;
 
-    assert_int_equal(snapshot_save(dir, key, &s, &e), DUST_OK);
+    assert_int_equal(snapshot_save(dir, key, &s, SNAPSHOT_PLAIN, &e), DUST_OK);
     raft_configuration_close(&s.configuration);
 }
 
@@ -63,6 +63,21 @@ static void test_comes_out(void **state)
     snapshot_free(NULL);
     assert_int_equal(snapshot_load(&s, dir, other_key, &e), DUST_CORRUPT);
     assert_null(s);
+}
+
+static void test_format_2_comes_out(void **state)
+{
+    struct raft_snapshot saved = sample(), *s;
+    struct err e;
+
+    (void)state;
+    assert_int_equal(snapshot_save(dir, key, &saved, SNAPSHOT_OF_SUMMED_LOG, &e), DUST_OK);
+    raft_configuration_close(&saved.configuration);
+    assert_int_equal(snapshot_load(&s, dir, key, &e), DUST_OK);
+    assert_true(s->index == 70 && s->term == 4 && s->configuration_index == 60 && s->configuration.n == 2);
+    assert_int_equal(s->bufs[0].len, 12);
+    assert_memory_equal(s->bufs[0].base, "some content", 12);
+    snapshot_free(s);
 }
 
 static void test_damaged(void **state)
@@ -142,10 +157,10 @@ static void test_cannot_be_written(void **state)
     struct err e;
 
     (void)state;
-    assert_int_equal(snapshot_save("/nonexistent", key, &s, &e), DUST_IO);
+    assert_int_equal(snapshot_save("/nonexistent", key, &s, SNAPSHOT_PLAIN, &e), DUST_IO);
     s.bufs = &large;
     s.n_bufs = 1;
-    assert_int_equal(snapshot_save(dir, key, &s, &e), DUST_TOOBIG);
+    assert_int_equal(snapshot_save(dir, key, &s, SNAPSHOT_PLAIN, &e), DUST_TOOBIG);
     raft_configuration_close(&s.configuration);
     free(large.base);
 }
@@ -154,6 +169,7 @@ int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(test_comes_out),
+        cmocka_unit_test(test_format_2_comes_out),
         cmocka_unit_test(test_damaged),
         cmocka_unit_test(test_servers),
         cmocka_unit_test(test_cannot_be_written),
