@@ -38,7 +38,7 @@ void crash_remains_note_handover(struct sync *s)
     sql_script(&s->store, "CREATE TABLE IF NOT EXISTS handover(member INTEGER PRIMARY KEY, stored_until)");
     sql_run(&s->store,
         "REPLACE INTO handover SELECT ?, max(mtime) FROM (SELECT mtime FROM entry ORDER BY seq DESC LIMIT 100) WHERE "
-        "mtime < ?",
+        "mtime < ?" FIRST_ROWS,
         "ii", s->stored.holder, clock_ns(CLOCK_REALTIME_COARSE));
 }
 

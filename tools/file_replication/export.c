@@ -59,7 +59,7 @@ static void replace_owner(struct sql *store, const struct stat *owner)
         sql_script(store, "INSERT INTO former SELECT DISTINCT uid, gid, 0 FROM database_status");
     }
     sql_script(store, "DELETE FROM former WHERE uid = 0 AND (SELECT max(uid) FROM former) != 0");
-    sql_run(store, "DELETE FROM former WHERE ? IN (SELECT uid FROM former)", "i", (int64_t)owner->st_uid);
+    sql_run(store, "DELETE FROM former WHERE ? IN (SELECT uid FROM former)" NOT_RECURRING, "i", (int64_t)owner->st_uid);
 
     /* Only the application's own group is replaced: its directory's, or else the one that all its databases have. A file with
      * another group was not meant for the new one. */
@@ -229,13 +229,13 @@ int export_files(const char *store, const char *top, bool (*is_database)(const c
         }
         name_files(s, &s->store, "SELECT DISTINCT path FROM skipped",
             "is missing or out of date: the member that ran the program could not read it");
-        if (name_files(
-                s, &s->manifest, "SELECT path FROM temp.skipped", "could not be written. Choose a new destination")) {
+        if (name_files(s, &s->manifest, "SELECT path FROM temp.skipped" NOT_RECURRING,
+                "could not be written. Choose a new destination")) {
             rv = EXIT_INCOMPLETE;
         }
 
         /* A local file that was left in place has a record without a fingerprint (write_out.c). */
-        if (name_files(s, &s->manifest, "SELECT path FROM record WHERE fingerprint = 0",
+        if (name_files(s, &s->manifest, "SELECT path FROM record WHERE fingerprint = 0" NOT_RECURRING,
                 "already exists with other content, and was not overwritten. `dust run --files` sets it aside")) {
             rv = EXIT_INCOMPLETE;
         }
@@ -275,7 +275,7 @@ static void write_below_key(struct sync *s, const char *key)
         manifest_delete(s, sql_text(row, ENTRY_N_COLUMNS)); /* it is in memory, and would grow with each file */
         file_entry_clear(&entry);
     }
-    row = sql_query(&s->manifest, "SELECT reason FROM temp.skipped", "");
+    row = sql_query(&s->manifest, "SELECT reason FROM temp.skipped" FIRST_ROWS, "");
     if (row != NULL) {
         err_set(sync_error(s), DUST_IO, "%s. Choose another destination", sql_text(row, 0));
     }

@@ -189,7 +189,7 @@ static bool write_entry(
 
 bool former_files_write(struct sync *s, unsigned ms)
 {
-    static const char next[] = "SELECT * FROM former ORDER BY rowid LIMIT 1";
+    static const char next[] = "SELECT * FROM former ORDER BY rowid LIMIT 1" FIRST_ROWS;
     uint64_t until_ms = clock_ms() + ms;
     sqlite3_stmt *row = sql_query(&s->manifest, next, "");
 

@@ -162,7 +162,7 @@ static void settle_directories(struct sync *s, struct holder *h, bool offers, bo
  * by itself. */
 static void drop_excluded(struct sync *s)
 {
-    sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM entry WHERE mode != 0", "");
+    sqlite3_stmt *row = sql_query(&s->store, "SELECT path FROM entry WHERE mode != 0" NOT_RECURRING, "");
 
     for (; row != NULL; row = sql_next(&s->store, row)) {
         const char *key = sql_text(row, 0);

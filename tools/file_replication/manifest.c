@@ -70,7 +70,7 @@ static void read_state(struct sync *s)
 
 static bool forget_fingerprints(struct sync *s, int64_t since_ns)
 {
-    sql_run(&s->manifest, "UPDATE record SET fingerprint = 0 WHERE ctime >= ?", "i", since_ns);
+    sql_run(&s->manifest, "UPDATE record SET fingerprint = 0 WHERE ctime >= ?" NOT_RECURRING, "i", since_ns);
     return sqlite3_changes(s->manifest.db) != 0;
 }
 

@@ -194,7 +194,8 @@ bool saved_path_namesake(struct saved_path *p, const char *path, char out[REAL_P
     sqlite3_stmt *row = NULL;
 
     if (p->store.db != NULL) {
-        row = sql_query(&p->store, "SELECT path FROM entry WHERE substr(path, -length(?1)) = ?1 ORDER BY mode = 0", "k",
+        row = sql_query(&p->store,
+            "SELECT path FROM entry WHERE substr(path, -length(?1)) = ?1 ORDER BY mode = 0" NOT_RECURRING, "k",
             strrchr(follow_path(ROOT, path, whole), '/'));
     }
     return row != NULL && saved_path_of(p, sql_text(row, 0), out)[0] != '\0';

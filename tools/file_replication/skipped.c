@@ -8,7 +8,7 @@
 
 #define NOTED_MAX 10
 #define LOGGED_MAX 5U
-#define PUBLISHED "(SELECT path, kind, reason FROM temp.skipped ORDER BY path LIMIT 100)"
+#define PUBLISHED "(SELECT path, kind, reason FROM temp.skipped ORDER BY path LIMIT 100)" FIRST_ROWS
 #define SUMMARY "SELECT group_concat(hex(path) || kind || reason) FROM "
 
 static void add(struct sync *s, const char *key, enum skip_kind kind, const char *reason, int64_t fingerprint)

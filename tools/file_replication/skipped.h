@@ -14,7 +14,9 @@
 #include "tools/common/sync_status.h"
 #include "tools/file_replication/context.h"
 
-#define SKIPPED_TABLE "CREATE TEMP TABLE skipped(path BLOB PRIMARY KEY, kind, reason, fingerprint) WITHOUT ROWID;"
+#define SKIPPED_TABLE                                                                                                  \
+    "CREATE TEMP TABLE skipped(path BLOB PRIMARY KEY, kind, reason, fingerprint) WITHOUT ROWID;"                       \
+    "CREATE INDEX temp.skipped_by_kind ON skipped(kind);"
 #define SKIPPED_STORE_TABLE                                                                                            \
     "CREATE TABLE IF NOT EXISTS skipped(member, token, path BLOB, kind, seq, reason, PRIMARY KEY(member, token, "      \
     "path));"

@@ -53,6 +53,19 @@ bool sql_script(struct sql *c, const char *text)
     return check(c, SQLITE_OK) && check(c, sqlite3_exec(c->db, text, NULL, NULL, NULL));
 }
 
+#ifndef NDEBUG
+static bool scans_growing_table(const struct sql *c, const char *text)
+{
+    char step[ERR_TEXT_MAX];
+    bool has_scan = query_plan_has_scan(c->db, text, step, sizeof step);
+
+    if (has_scan) {
+        log_warning("a query grows with the data (%s). Give it an index, or see query_plan.h: %s", step, text);
+    }
+    return has_scan;
+}
+#endif
+
 /* Returns the statement for this text, which is prepared at its first use. The text is a literal, so its address
  * identifies it. */
 static sqlite3_stmt *prepare(struct sql *c, const char *text)
@@ -64,6 +77,7 @@ static sqlite3_stmt *prepare(struct sql *c, const char *text)
         assert(i < SQL_STATEMENTS_MAX);
     }
     if (c->prepared[i].text == NULL && check(c, sqlite3_prepare_v2(c->db, text, -1, &c->prepared[i].stmt, NULL))) {
+        assert(!scans_growing_table(c, text));
         c->prepared[i].text = text;
     }
     sqlite3_reset(c->prepared[i].stmt);

@@ -9,6 +9,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "tools/file_replication/query_plan.h"
 #include "vfs/util/err.h"
 
 #define SQL_STATEMENTS_MAX 128
@@ -30,6 +31,7 @@ bool sql_script(struct sql *c, const char *text);
 
 /* `text` is a literal. Each letter of `types` takes a parameter: i an int64_t, t a text or NULL, k a text that is bound as a blob,
  * b a pointer and a size_t, and n an int64_t and a text that takes its place unless it is NULL.
+ * A statement that scans a table has to say why (query_plan.h).
  * Returns the statement at its first row, or NULL. It is reset after its last row, or by sql_end. */
 sqlite3_stmt *sql_query(struct sql *c, const char *text, const char *types, ...);
 sqlite3_stmt *sql_next(struct sql *c, sqlite3_stmt *stmt);

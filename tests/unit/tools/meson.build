@@ -5,6 +5,12 @@ tools_unit = {
   'block_set': {'sources': ['view/block_set.c']},
   'literal': {'sources': ['common/literal.c', 'common/utf8.c'], 'dependencies': [sqlite3, cc.find_library('m')]},
   'own_sqlite': {'sources': ['run/own_sqlite.c']},
+  'query_plan': {'sources': ['file_replication/query_plan.c'], 'dependencies': [sqlite3]},
+  'schema_objects': {
+    'sources': ['changes/diff/objects.c'],
+    'libraries': [dustchanges],
+    'dependencies': [declare_dependency(link_args: '-Wl,--wrap=sqlite3_stricmp'), sqlite3, libsodium, threads],
+  },
   'times': {'sources': ['common/times.c'], 'libraries': [dustvfs]},
   'webhook_requests': {
     'sources': ['changes/webhook/body.c', 'changes/webhook/parts.c', 'changes/webhook/size_limit.c'],
