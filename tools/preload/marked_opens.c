@@ -11,13 +11,20 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "raft/identity/database_name.h"
+#include "tools/common/local_files.h"
+#include "tools/database_file/names.h"
+#include "tools/database_file/pending.h"
 #include "tools/database_file/sqlite_opens.h"
 #include "tools/preload/program.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/data_scope.h"
+#include "vfs/util/path_kind.h"
+#include "vfs/util/sync_names.h"
 #include "vfs/util/untrapped.h"
 
 /* A direct system call would bypass a library that comes between this one and the C library, such as fakechroot. */
-static bool is_next_to_libc;
+static bool is_next_to_libc, unlinks_directly;
 
 struct library_search {
     uintptr_t address;
@@ -66,6 +73,7 @@ __attribute__((constructor)) static void look_for_wrappers(void)
         is_next_to_libc = (opener == libc || opener == library_with("pthread_barrierattr_init")) &&
                           library_with("openat") == libc && library_with("fopen") == libc &&
                           library_with("opendir") == libc;
+        unlinks_directly = is_next_to_libc && library_with("unlink") == libc && library_with("unlinkat") == libc;
         dlerror();
     }
 }
@@ -123,6 +131,63 @@ bool marked_open(int dirfd, const char *path, int flags, int *fd)
     pthread_setcanceltype(PTHREAD_CANCEL_ASYNCHRONOUS, &type);
     *fd = (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, 0L);
     pthread_setcanceltype(type, NULL);
+    return true;
+}
+
+/* Could the name be that of a journal, of a super-journal or of one of dust's own files, or is it in a state directory? */
+static bool has_special_name(const char *file)
+{
+    return path_suffix(file, strlen(file), NULL) != SUFFIX_NONE || strstr(file, DATA_SUFFIX) != NULL ||
+           is_directory_member(file) || is_file_store(file);
+}
+
+/* Is it a database, or is it meant or about to become one? */
+static bool may_become_database(const char *file)
+{
+    if (names_is_member(file) || names_is_wanted(program.patterns, file)) {
+        return true;
+    }
+    return program_has_pending() && pending_has_note(program.member, file);
+}
+
+/* Returns whether the view has nothing to do for this path. Outside the replicated directories, it has to note that the program
+ * writes there. */
+__attribute__((noinline)) static bool is_ordinary_file(int dirfd, const char *path)
+{
+    char file[PATH_SIZE];
+    int saved = errno;
+    bool is_ordinary;
+
+    if (!program.has_view || !data_scope_is_set() || path == NULL || !program_enter(NULL)) {
+        return false;
+    }
+    is_ordinary = program_resolve(dirfd, path, false, file) && local_files_is_covered(program.covered, file) &&
+                  !has_special_name(file) && !may_become_database(file);
+    return program_leave(is_ordinary, saved);
+}
+
+/* SQLite never opens a file only for writing. A new file has no content that the holder would have to be told about, but the
+ * view has to trap the writes to a synchronous one. */
+bool marked_create(int dirfd, const char *path, int flags, int mode, int *fd)
+{
+    const int creates = O_WRONLY | O_CREAT | O_EXCL;
+
+    if ((flags & (O_ACCMODE | O_CREAT | O_EXCL | O_DSYNC | O_PATH | O_DIRECTORY)) != creates) {
+        return false;
+    }
+    if (!is_next_to_libc || !is_ordinary_file(dirfd, path)) {
+        return false;
+    }
+    *fd = (int)syscall(SYS_openat, untrapped_directory(dirfd), path, (long)flags, (long)mode);
+    return true;
+}
+
+bool marked_unlink(int dirfd, const char *path, int flags, int *result)
+{
+    if (flags != 0 || !unlinks_directly || !is_ordinary_file(dirfd, path)) {
+        return false;
+    }
+    *result = (int)syscall(SYS_unlinkat, untrapped_directory(dirfd), path, 0L);
     return true;
 }
 

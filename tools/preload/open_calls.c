@@ -349,6 +349,9 @@ static bool open_here(int dirfd, const char *path, int flags, int mode, void *ca
         *fd = hide_folder(*fd, path, flags, caller);
         return true;
     }
+    if (outcome == OPEN_OTHER_FILE) {
+        return marked_create(dirfd, path, flags, mode, fd);
+    }
     return outcome == OPEN_DATABASE;
 }
 

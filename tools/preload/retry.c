@@ -17,6 +17,7 @@
 #include <unistd.h>
 
 #include "tools/preload/interpose.h"
+#include "tools/preload/marked_opens.h"
 #include "tools/preload/shortcut.h"
 
 /* For tools/preload/program.c. */
@@ -41,6 +42,7 @@ static bool opens_at_once(int dirfd, const char *path)
 #define READ shortcut_pread(fd, out, n, offset, &result), false
 #define WRITE shortcut_pwrite(fd, bytes, n, offset, &result), false
 #define SYNC shortcut_fsync(fd), true
+#define UNLINK(dirfd, flags) marked_unlink(dirfd, path, flags, &result), true
 #define ALWAYS false, true
 #define CLOSE false, shortcut_may_be_views(fd)
 #define OPEN(dirfd) false, opens_at_once(dirfd, path)
@@ -68,8 +70,8 @@ static bool opens_at_once(int dirfd, const char *path)
     X(fallocate, int, -1, (int fd, int a, off_t b, off_t c), (fd, a, b, c), ALWAYS)                                    \
     X(fallocate64, int, -1, (int fd, int a, off_t b, off_t c), (fd, a, b, c), ALWAYS)                                  \
     X(syncfs, int, -1, (int fd), (fd), ALWAYS)                                                                         \
-    X(unlink, int, -1, (const char *path), (path), ALWAYS)                                                             \
-    X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), ALWAYS)                               \
+    X(unlink, int, -1, (const char *path), (path), UNLINK(AT_FDCWD, 0))                                                \
+    X(unlinkat, int, -1, (int dirfd, const char *path, int a), (dirfd, path, a), UNLINK(dirfd, a))                     \
     X(rmdir, int, -1, (const char *path), (path), ALWAYS)                                                              \
     X(link, int, -1, (const char *a, const char *b), (a, b), ALWAYS)                                                   \
     X(linkat, int, -1, (int a, const char *b, int c, const char *d, int e), (a, b, c, d, e), ALWAYS)                   \
