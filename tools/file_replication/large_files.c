@@ -8,6 +8,7 @@
 #include <unistd.h>
 
 #include "tools/common/sync_status.h"
+#include "tools/database_file/names.h"
 #include "tools/file_replication/chunks.h"
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
@@ -18,12 +19,17 @@
 #define QUIET_MS 1000U
 #define OVERDUE_MS 30000U
 
+static size_t bucket_of(const char *key)
+{
+    return names_hash(key) % LARGE_FILE_BUCKETS;
+}
+
 struct large_file *large_files_find(const struct large_files *all, const char *key)
 {
-    struct large_file *f = all->first;
+    struct large_file *f = all->buckets[bucket_of(key)];
 
     while (f != NULL && strcmp(f->key, key) != 0) {
-        f = f->next;
+        f = f->next_in_bucket;
     }
     return f;
 }
@@ -47,7 +53,13 @@ static struct large_file *add(struct sync *s, struct large_files *all, const str
         f->next_pass_ms = f->since_ms + QUIET_MS + (uint64_t)(at->st.st_size / VERIFY_BYTES_PER_MS);
     }
     f->next = all->first;
+    f->link = &all->first;
+    if (f->next != NULL) {
+        f->next->link = &f->next;
+    }
     all->first = f;
+    f->next_in_bucket = all->buckets[bucket_of(f->key)];
+    all->buckets[bucket_of(f->key)] = f;
     return f;
 }
 
@@ -79,17 +91,36 @@ bool large_file_can_be_stored(const struct large_file *f)
     return f->kind == LARGE_UNSTORED && f->noted.st_size <= SYNC_FILE_MAX;
 }
 
+static void forget(struct large_files *all, struct large_file *f)
+{
+    struct large_file **in_bucket = &all->buckets[bucket_of(f->key)];
+
+    while (*in_bucket != f) {
+        in_bucket = &(*in_bucket)->next_in_bucket;
+    }
+    *in_bucket = f->next_in_bucket;
+    *f->link = f->next;
+    if (f->next != NULL) {
+        f->next->link = f->link;
+    }
+    all->has_news = all->has_news || f->kind == LARGE_UNSTORED;
+    file_entry_clear(&f->entry);
+    free(f);
+}
+
 void large_files_forget(struct large_files *all, const char *key)
 {
-    for (struct large_file **at = &all->first, *f; (f = *at) != NULL;) {
-        if (key != NULL && strcmp(key, f->key) != 0) {
-            at = &f->next;
-            continue;
+    if (key != NULL) {
+        struct large_file *f = large_files_find(all, key);
+
+        if (f != NULL) {
+            forget(all, f);
         }
-        all->has_news = all->has_news || f->kind == LARGE_UNSTORED;
-        *at = f->next;
-        file_entry_clear(&f->entry);
-        free(f);
+        return;
+    }
+    for (struct large_file *f = all->first, *next; f != NULL; f = next) {
+        next = f->next;
+        forget(all, f);
     }
 }
 
@@ -207,10 +238,8 @@ static void continue_pass(
 }
 
 /* Returns whether a pass over the file is to begin or go on now. */
-static bool is_due(const struct large_file *f, bool is_finishing)
+static bool is_due(const struct large_file *f, uint64_t now_ms, bool is_finishing)
 {
-    uint64_t now_ms = clock_ms();
-
     if (f->kind == LARGE_UNSTORED && !large_file_can_be_stored(f)) {
         return false;
     }
@@ -227,6 +256,7 @@ static bool is_due(const struct large_file *f, bool is_finishing)
 bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w, bool is_finishing)
 {
     struct large_file *chosen = NULL;
+    uint64_t now_ms = clock_ms();
     bool has_marked = false;
 
     /* Only one file is read in a step. One that a flush waits for comes first. */
@@ -237,7 +267,7 @@ bool large_files_step(struct sync *s, struct large_files *all, struct watcher *w
             assert(f->noted.st_size <= SYNC_FILE_MAX);
             watcher_mark(s, w, f->key, CHANGE_DUE);
             has_marked = true;
-        } else if (is_due(f, is_finishing) && (chosen == NULL || (f->is_flushed && !chosen->is_flushed))) {
+        } else if (is_due(f, now_ms, is_finishing) && (chosen == NULL || (f->is_flushed && !chosen->is_flushed))) {
             chosen = f;
         }
     }

@@ -24,7 +24,8 @@
 enum large_kind { LARGE_UNSTORED, LARGE_UNVERIFIED };
 
 struct large_file {
-    struct large_file *next;
+    struct large_file *next, **link; /* in the list; `link` points to this file */
+    struct large_file *next_in_bucket;
     enum large_kind kind;
     bool is_flushed;                /* a flush waits for it */
     bool is_ready, has_changed;     /* since the pass began */
@@ -38,8 +39,11 @@ struct large_file {
     char key[];
 };
 
+#define LARGE_FILE_BUCKETS 1024U
+
+/* Small files are verified too, so there can be thousands. Each changed path is looked up here. */
 struct large_files {
-    struct large_file *first;
+    struct large_file *first, *buckets[LARGE_FILE_BUCKETS];
     bool has_news;     /* for the table `unstored` */
     bool has_deferred; /* these two are for deferral_step */
     uint64_t next_look_ms;
