@@ -84,6 +84,7 @@ struct packs {
     unsigned n_opened; /* readers, of which the oldest is replaced */
     struct err read_error;
     int64_t full_bytes;     /* of the writer */
+    int64_t room_bytes;     /* the writer is surely not full while this is positive */
     int64_t unpacked_bytes; /* of the chunks in the index; it may be too high */
     int64_t recent_bytes;   /* of the chunks since the last version */
     int64_t n_ended_chains; /* of deltas in packs, since this process began */

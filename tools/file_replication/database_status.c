@@ -29,6 +29,13 @@ static bool has_table(struct sync *s)
     return sql_run(&s->store, "SELECT 1 FROM sqlite_master WHERE name = 'database_status'", "");
 }
 
+/* The same without a transaction, from the schema that the connection has loaded. Only the holder creates the table. */
+static bool holder_has_table(const struct sync *s)
+{
+    return sqlite3_table_column_metadata(s->store.db, "main", "database_status", NULL, NULL, NULL, NULL, NULL, NULL) ==
+           SQLITE_OK;
+}
+
 /* Returns whether this is one of the program's databases, in a regular file with one name. `path` gets the file's
  * path. */
 static bool is_programs_database(struct sync *s, const struct location *at, char path[FULL_PATH_SIZE])
@@ -115,7 +122,7 @@ void database_status_store(struct sync *s, const struct location *at)
         return;
     }
     if (at->st.st_mode == 0) {
-        if (has_table(s) && sql_run(&s->store, "SELECT 1 FROM database_status WHERE path = ?", "k", at->key)) {
+        if (holder_has_table(s) && sql_run(&s->store, "SELECT 1 FROM database_status WHERE path = ?", "k", at->key)) {
             sql_begin_write(&s->store);
             sql_run(&s->store, "DELETE FROM database_status WHERE path = ?", "k", at->key);
         }

@@ -48,13 +48,23 @@ bool write_out_status(int fd, const struct file_entry *e)
     return file_rights_set(fd, &rights);
 }
 
+/* The portion before the one that ends at `end` is on the disk. Nobody reads it here, and the next one can use its memory. */
+static void uncache_previous_portion(int fd, int64_t end)
+{
+    int64_t start = end - 2 * (int64_t)UNWRITTEN_BYTES;
+
+    if (start >= 0) {
+        (void)posix_fadvise(fd, start, UNWRITTEN_BYTES, POSIX_FADV_DONTNEED);
+    }
+}
+
 /* Changes an open file from the content `present` to `wanted`, sets its status, and closes it. It skips the blocks that
  * both share. */
 static void write_chunks(
     struct sync *s, const char *key, int fd, const struct file_entry *wanted, const struct file_entry *present)
 {
     size_t n_shared = (size_t)((present->size < wanted->size ? present->size : wanted->size) / BLOCK_BYTES);
-    int64_t offset = 0;
+    int64_t offset = 0, file_bytes = present->size;
 
     for (size_t i = 0; i < file_entry_n_chunks(wanted) && sync_keep_alive(s); i++) {
         const uint8_t *hash = wanted->content + i * HASH_BYTES;
@@ -68,14 +78,16 @@ static void write_chunks(
             paths_fail(s, "write", key);
         }
         offset += (int64_t)n;
+        file_bytes = !is_there && offset > file_bytes ? offset : file_bytes;
         byte_progress_add(&s->writing, (int64_t)n);
 
         /* Have the kernel write the data in portions, so that the Raft log's flushes do not queue behind all of it. */
         if (!is_there && offset % UNWRITTEN_BYTES == 0) {
             sync_file_range(fd, 0, offset, SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE);
+            uncache_previous_portion(fd, offset);
         }
     }
-    if (sync_ok(s) && ((present->size != offset && ftruncate(fd, offset) != 0) || !write_out_status(fd, wanted))) {
+    if (sync_ok(s) && ((file_bytes != offset && ftruncate(fd, offset) != 0) || !write_out_status(fd, wanted))) {
         paths_fail(s, "write", key);
     }
     close(fd);

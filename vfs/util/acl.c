@@ -190,6 +190,11 @@ mode_t acl_limit_new_file(const char *directory, mode_t mask)
     return rights_of(&acl, ACL_TAG_OWNER) << 6 | rights_of(&acl, group) << 3 | rights_of(&acl, ACL_TAG_OTHER);
 }
 
+bool acl_is_absent(int fd)
+{
+    return fgetxattr(fd, attributes[ACL_OF_ACCESS], NULL, 0) < 0 && errno == ENODATA;
+}
+
 bool acl_exists(const char *path)
 {
     return getxattr(path, attributes[ACL_OF_ACCESS], NULL, 0) > 0;

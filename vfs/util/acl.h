@@ -63,6 +63,9 @@ mode_t acl_limit_new_file(const char *directory, mode_t mask);
 /* Does the file have a list that says more than its mode? */
 bool acl_exists(const char *path);
 
+/* Is it certain that the open file has none? That takes no lookup of a path. */
+bool acl_is_absent(int fd);
+
 /* Can a mode alone express the list? */
 bool acl_is_mode(const struct acl *acl);
 
