@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+import raftlog
 import stored
 from cluster import DUST, plain, wait_until
 from machines import Machine, Site
@@ -91,6 +92,14 @@ def test_every_release_has_a_fixture():
 @pytest.mark.parametrize("scene", ["killed", "stopped"])
 def test_a_single_member_opens(box, version, scene):
     with Stored(box, version, scene) as site:
+        site.write(site[0])
+        assert content(site[0].folder / "data") == content(site.plain)
+
+
+@since("0.9.0")
+def test_a_log_of_format_2_opens(box, version):
+    with Stored(box, version, "summed") as site:
+        assert raftlog.log(site[0].folder / "data/app.db-dust/raft")[-1].is_summed
         site.write(site[0])
         assert content(site[0].folder / "data") == content(site.plain)
 

@@ -12,6 +12,7 @@ from pathlib import Path
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "lib"))
 sys.path.insert(0, str(Path(__file__).resolve().parents[1] / "archive"))
 
+import raftlog  # noqa: E402
 import stored  # noqa: E402
 from backups import clock  # noqa: E402
 from cluster import ROOT, Box, wait_until  # noqa: E402
@@ -133,6 +134,18 @@ def killed(s):
 @scene()
 def stopped(s):
     assert single_member(s).stop() == 0
+
+
+@scene(since="0.9.0")
+def summed(s):
+    """The same, after transactions so large that its log and its snapshot have format 2."""
+    a = single_member(s)
+    while not raftlog.log(a.folder / "data/app.db-dust/raft")[-1].is_summed:
+        for letter in "xy":
+            s.sql(a, "app.db", f"CREATE TABLE large AS SELECT printf('%.3000000c', '{letter}') AS x")
+            s.sql(a, "app.db", "DROP TABLE large")
+    for change in CHANGES:
+        s.sql(a, "app.db", change)
 
 
 @scene()
