@@ -57,7 +57,7 @@ static void collect_garbage(void)
 
 static int64_t stored_bytes(void)
 {
-    return ask("SELECT sum(length(bytes)) FROM chunk_data");
+    return ask("SELECT sum(length(bytes)) FROM chunk_data" NOT_RECURRING);
 }
 
 /* Returns the bytes that the store has gained. */
@@ -134,7 +134,7 @@ static void random_edits_arrive_and_leave_nothing_behind(void **state)
     machine_shell(HOLDER, "rm -f index copy");
     machine_cut(HOLDER);
     collect_garbage();
-    assert_int_equal(ask("SELECT count(*) FROM chunk") + stored_bytes(), 0);
+    assert_int_equal(ask("SELECT count(*) FROM chunk" NOT_RECURRING) + stored_bytes(), 0);
 }
 
 static void a_delta_that_was_never_published_releases_its_base(void **state)
@@ -143,9 +143,9 @@ static void a_delta_that_was_never_published_releases_its_base(void **state)
     start();
     write_random(0, PAGE);
     assert_true(cut_read(&HOLDER->sync, &HOLDER->cut, false, UINT64_MAX) && sql_end(&HOLDER->sync.store));
-    assert_int_equal(ask("SELECT max(refs) FROM chunk"), 2);
+    assert_int_equal(ask("SELECT max(refs) FROM chunk" NOT_RECURRING), 2);
     collect_garbage();
-    assert_int_equal(ask("SELECT max(refs) FROM chunk"), 1);
+    assert_int_equal(ask("SELECT max(refs) FROM chunk" NOT_RECURRING), 1);
 
     /* The manifest still names that delta, which can be no base any more. */
     assert_int_equal(store_write(0, PAGE), BLOCK_BYTES);
@@ -154,10 +154,11 @@ static void a_delta_that_was_never_published_releases_its_base(void **state)
 
 static void a_damaged_chain_is_refused(void **state)
 {
-    static const char *const damages[] = {"UPDATE chunk SET base = hash WHERE base NOTNULL",
-        "UPDATE chunk SET base = 'short' WHERE base NOTNULL", "UPDATE chunk SET size = -1",
-        "DELETE FROM chunk WHERE base ISNULL", "DELETE FROM chunk_data WHERE length(bytes) > 5000",
-        "UPDATE chunk_data SET bytes = zeroblob(length(bytes))"};
+    static const char *const damages[] = {"UPDATE chunk SET base = hash WHERE base NOTNULL" NOT_RECURRING,
+        "UPDATE chunk SET base = 'short' WHERE base NOTNULL" NOT_RECURRING, "UPDATE chunk SET size = -1" NOT_RECURRING,
+        "DELETE FROM chunk WHERE base ISNULL" NOT_RECURRING,
+        "DELETE FROM chunk_data WHERE length(bytes) > 5000" NOT_RECURRING,
+        "UPDATE chunk_data SET bytes = zeroblob(length(bytes))" NOT_RECURRING};
     struct sync *s = &HOLDER->sync;
     uint8_t hash[HASH_BYTES];
     int fd;
