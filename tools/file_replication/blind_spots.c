@@ -16,7 +16,7 @@
 #define EARLY_COMPARISON_MS 1000U
 #define SLICE_US 4000U
 #define SLICE_REST_US 200000U
-#define REREAD_MS 10U /* for each file, besides its bytes */
+#define REREAD_MS 20U /* for each file, besides its bytes: about a hundred times what it takes */
 #define MOUNTS_MS 1000U
 #define MAPPINGS_MS 10000U
 #define RETRY_MS 5000U
