@@ -203,8 +203,8 @@ static void reseed_if_empty(struct sync *s)
     /* Check again under the write lock. A tombstone, or a pruned one, means that the store is empty because the program
      * deleted its files. Clearing the token makes the current holder give way. */
     sql_begin_write(&s->store);
-    if (sql_run(
-            &s->store, "SELECT files = 0 AND pruned_seq = 0 AND 0 NOT IN (SELECT mode FROM entry) FROM state", "")) {
+    if (sql_run(&s->store,
+            "SELECT files = 0 AND pruned_seq = 0 AND 0 NOT IN (SELECT mode FROM entry) FROM state" NOT_RECURRING, "")) {
         sql_script(&s->store, "DELETE FROM seeded; UPDATE state SET epoch = epoch + 1, token = 0");
     }
     sql_end(&s->store);

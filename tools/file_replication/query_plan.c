@@ -15,8 +15,7 @@ static const char *const small_tables[] = {"birth", "database_status", "director
 /* The partial indexes that have only the rows with work to be done. */
 static const char *const work_lists[] = {"dirty", NULL};
 
-/* The last is agreement.c's question whether a store without files has ever had any. */
-static const char *const exemptions[] = {NOT_RECURRING, FIRST_ROWS, "0 NOT IN (SELECT mode FROM entry)", NULL};
+static const char *const exemptions[] = {NOT_RECURRING, FIRST_ROWS, NULL};
 
 static bool is_listed(const char *const *list, const char *name)
 {
