@@ -39,7 +39,7 @@ static struct known_listing *place_of(struct early_rows *e, const sqlite3_stmt *
 
 /* ---- the comparison ---- */
 
-/* Returns 0 if the query is not plain. */
+/* Returns 0 if the query is not portable. */
 static uint64_t listing_of(struct conn *c, sqlite3_stmt *stmt)
 {
     struct early_rows *e = c->early_rows;
@@ -191,8 +191,9 @@ void early_rows_end(struct conn *c, sqlite3_stmt *stmt)
     forget_query(c);
     conn_trace_rows(c, ROWS_FOR_EARLY_ROWS, false);
 
-    /* The program is resetting a query that stands on a row. It holds its pages until that is done. */
-    if (api->data_count(stmt) > 0) {
+    /* The program is resetting a query that stands on a row. It holds its pages until that is done. One that has
+     * failed may still count a row, and a reset would erase its error. */
+    if (api->stmt_busy(stmt) && api->data_count(stmt) > 0) {
         c->inside = true;
         api->reset(stmt);
         c->inside = false;

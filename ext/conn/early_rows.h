@@ -5,7 +5,7 @@
  *
  * Why that is sound
  *   1. The transaction has changed nothing, and no other statement is running. So the program's query sees only the snapshot.
- *   2. The private statement has the same parameters and the same program, by its listing, and that program is plain
+ *   2. The private statement has the same parameters and the same program, by its listing, and that program is portable
  *      (listing.h). So both statements are the same function of the pages.
  *   3. The program therefore gets the rows of the private run on the snapshot, which equal a committed version's, byte for byte.
  *   4. The transaction still counts as having read uncommitted pages. Each later query is compared with the same committed
@@ -21,13 +21,15 @@
  * handle, has to ask the file for them, and waits.
  *
  * Failure cases, in each of which the query waits
- *   - A parameter is a REAL, which SQLite shows only rounded, or the query is not plain, or has many rows (rerun.h).
+ *   - A parameter is a REAL, which SQLite shows only rounded, or the query is not portable, or has many rows (rerun.h).
  *   - The private connection has no answer (private_conn.h).
  *   - The host process has changed, or the snapshot has aborted.
  *   - This SQLite does not report the opening of a BLOB (probes.h).
- *   - The query reads a page, or gives a row, that the private run did not. A listing cannot show that the program has redefined a
- *     built-in aggregate or collation, and SQLite shows a TEXT only up to a NUL, for which it calls the results undefined. If that
- *     wait fails, the row cannot be withheld, but the transaction is rolled back.
+ *   - The query reads a page, or gives a row, that the private run did not. If that wait fails, the row cannot be withheld, but
+ *     the transaction is rolled back.
+ *
+ * Step 2 has one gap. SQLite shows a TEXT parameter only up to a NUL, and calls the results for such a text undefined. The last
+ * case then holds back a row that an uncommitted transaction has added, but cannot notice one that it has deleted.
  *
  * Under the mutex of the connection. */
 #ifndef DUST_EXT_CONN_EARLY_ROWS_H

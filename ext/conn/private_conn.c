@@ -50,31 +50,6 @@ static void disconnect(struct private_conn *p)
     p->db = NULL;
 }
 
-static bool is_built_in(const char *collation)
-{
-    return strcmp(collation, "BINARY") == 0 || strcmp(collation, "NOCASE") == 0 || strcmp(collation, "RTRIM") == 0;
-}
-
-/* A listing shows only the name of a collation, which may mean something else on the program's connection. */
-static bool remove_collations(const sqlite3_api_routines *api, sqlite3 *db)
-{
-    static const int encodings[] = {SQLITE_UTF8, SQLITE_UTF16LE, SQLITE_UTF16BE};
-    char **cells = NULL;
-    int n_rows = 0;
-    int n_columns = 0;
-    int rc = api->get_table(db, "PRAGMA collation_list", &cells, &n_rows, &n_columns, NULL);
-
-    for (int row = 1; row <= n_rows && rc == SQLITE_OK; row++) {
-        const char *name = cells[(row + 1) * n_columns - 1];
-
-        for (size_t i = 0; i < sizeof encodings / sizeof encodings[0] && rc == SQLITE_OK && !is_built_in(name); i++) {
-            rc = api->create_collation(db, name, encodings[i], NULL, NULL);
-        }
-    }
-    api->free_table(cells);
-    return rc == SQLITE_OK && api->collation_needed(db, NULL, NULL) == SQLITE_OK;
-}
-
 /* After a change of the schema it starts anew, because a run must not spend its steps and pages on loading that. */
 static bool connect_for(struct private_conn *p, const struct dfile *f)
 {
@@ -84,9 +59,6 @@ static bool connect_for(struct private_conn *p, const struct dfile *f)
     disconnect(p);
     memcpy(p->lasting, f->lasting, sizeof p->lasting);
     p->db = snapshot_vfs_connect(&p->vfs, p->lib);
-    if (p->db != NULL && !remove_collations(p->lib->api, p->db)) {
-        disconnect(p);
-    }
     return p->db != NULL;
 }
 

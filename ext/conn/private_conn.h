@@ -6,7 +6,6 @@
  * Invariants
  *   - One thread at a time uses it. As a rule that is the holder of the write lock.
  *   - Every run reads all its pages from the snapshot that it is given, and none from an earlier run.
- *   - It knows only the built-in collations, whatever an automatic extension has added.
  *
  * Failure cases, in each of which the comparison says no
  *   - Another thread is using it: one of the two has lost the write lock.

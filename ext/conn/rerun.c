@@ -367,7 +367,7 @@ uint64_t rerun_listing(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *
         lib->api->finalize(listing);
         return 0;
     }
-    return listing_hash(lib, listing);
+    return listing_portable_hash(lib, listing);
 }
 
 sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *r)
@@ -377,7 +377,7 @@ sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct re
     if (r->sql == NULL || lib->api->prepare_v2(db, r->sql, -1, &stmt, NULL) != SQLITE_OK || stmt == NULL) {
         return NULL;
     }
-    if (rerun_bind(lib, stmt, r) && listing_hash(lib, listing_prepare(lib, db, r->sql)) != 0) {
+    if (rerun_bind(lib, stmt, r) && listing_is_plain(lib, listing_prepare(lib, db, r->sql))) {
         return stmt;
     }
     lib->api->finalize(stmt);

@@ -46,7 +46,7 @@ sqlite3_stmt *rerun_prepare(struct sqlite_lib *lib, sqlite3 *db, const struct re
 /* Binds the query's parameters to another statement with its text. False: one of them is not known exactly. */
 bool rerun_bind(struct sqlite_lib *lib, sqlite3_stmt *stmt, const struct rerun *r);
 
-/* The hash of the program that this connection compiles for the query and its parameters, as by listing_hash. */
+/* The hash of the program that this connection compiles for the query and its parameters, as by listing_portable_hash. */
 uint64_t rerun_listing(struct sqlite_lib *lib, sqlite3 *db, const struct rerun *r);
 
 /* Runs such a statement to its end, records its rows as the query's, and resets it. False: it has failed, or has too many. */

@@ -115,12 +115,40 @@ def test_a_temporary_view_that_hides_a_table(box):
         assert_waits(site, "conn.execute('SELECT n FROM t WHERE id = 1')")
 
 
+@pytest.mark.parametrize("sqlite", ["shared", "current"])
+def test_what_the_program_has_redefined_waits(box, sqlite):
+    """With the built-in collation and sum, these queries give the same rows before and after the deletions."""
+    site = start(box, sqlite=sqlite)
+    site.commit(["CREATE TABLE c(x TEXT COLLATE NOCASE PRIMARY KEY)", "INSERT INTO c VALUES('a')"])
+    site.reader.py("""
+        class Count:
+            n = 0
+            def step(self, _): self.n += 1
+            def finalize(self): return self.n
+        conn.create_aggregate("SUM", 1, Count)
+        conn.create_collation("NOCASE", lambda a, b: 0)
+        conn.execute("SELECT * FROM c").fetchall()""")
+    with site.holding(["DELETE FROM t WHERE id = 2", "DELETE FROM c"]):
+        for query in ("SELECT 1 FROM t WHERE id = 2 AND name = 'x' COLLATE NOCASE", "SELECT 1 FROM c WHERE x = 'b'",
+                      "SELECT sum(0) FROM t"):
+            site.reader.sql("BEGIN IMMEDIATE")
+            assert site.reader.error(query).name == "SQLITE_INTERRUPT", query
+            roll_back(site)
+
+
 def test_a_row_that_the_private_connection_did_not_get(box):
     site = start(box)
-    site.reader.py("conn.create_collation('NOCASE', lambda a, b: 0)")
+    with site.holding(["UPDATE t SET name = 'x' || char(0) || 'y' WHERE id = 2"]):
+        site.reader.sql("BEGIN IMMEDIATE")
+        assert_waits(site, "conn.execute('SELECT id FROM t WHERE +name = ?', ['x\\0y']).fetchall()")
+
+
+def test_an_error_after_the_first_row_reaches_the_program(box):
+    site = start(box, sqlite="current")
     with site.holding(EARLIER):
         site.reader.sql("BEGIN IMMEDIATE")
-        assert_waits(site, """conn.execute("SELECT n FROM t WHERE id = 2 AND name = 'x' COLLATE NOCASE").fetchall()""")
+        site.reader.py(UNFINISHED)
+        assert_waits(site, "conn.interrupt(); sys.cursor.fetchall()")
 
 
 def test_in_a_forked_child(box):
