@@ -3,9 +3,11 @@
 Those seconds may be over at any point of a test. So a test that needs a kept attachment repeats its steps,
 or freezes the client."""
 import contextlib
+import fcntl
 import os
 import shutil
 import sqlite3
+import struct
 from pathlib import Path
 
 import pytest
@@ -194,3 +196,22 @@ for worker in workers:
     worker.join()
 """, host.file("added.db"))
     assert values(host) == ["saved"] + ["done"] * 4
+
+
+def test_its_end_does_not_release_the_lock_of_a_process_that_has_taken_over(host, client):
+    client.open(host.file("first.db"))
+    values(client)
+    host.kill9()
+    client.sql("CREATE TABLE x(x)")
+    other = Client(host)
+    wait_until("it has taken over", lambda: client.one("SELECT dust_status('host_pid')") == client.pid)
+    other.open(host.file("added.db"))
+    other.sql("INSERT INTO t VALUES('other')")
+
+    def is_locked():
+        with open(host.file("added.db-dust/host"), "rb") as file:
+            question = struct.pack("hhqqi4x", fcntl.F_WRLCK, 0, 0, 0, 0)
+            return struct.unpack("hhqqi4x", fcntl.fcntl(file, fcntl.F_GETLK, question))[0] != fcntl.F_UNLCK
+    wait_until("a checkpoint has taken the lock", is_locked)
+    wait_until("nothing is kept", lambda: not any("(deleted)" in line for line in stores(client, "added.db")))
+    assert is_locked()

@@ -35,6 +35,7 @@ SECOND_TIER = [
     "tests/cluster/test_large.py", "tests/run/test_own_load.py", "tests/run/test_remedies.py",
     "tests/attach/test_freed_members.py::test_a_thousand_members",
     "tests/attach/test_kept_attachments.py::test_it_ends_by_itself",
+    "tests/attach/test_kept_attachments.py::test_its_end_does_not_release_the_lock_of_a_process_that_has_taken_over",
     "tests/attach/test_kept_attachments.py::test_it_does_not_follow_to_the_next_host",
     "tests/run/test_first_start.py", "tests/run/test_pause_beside_client.py",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
