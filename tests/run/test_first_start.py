@@ -7,7 +7,7 @@ from contextlib import closing
 import pytest
 
 import tool
-from cluster import plain, wait_until
+from cluster import SqlError, plain, wait_until
 from data_machines import DataSite
 
 BYTES = 17 << 20
@@ -150,3 +150,23 @@ def test_no_other_member_goes_on_without_it(box):
         assert backup.returncode == EXIT_INCOMPLETE and "large.db is missing" in backup.stderr
         tool.run("files", "use", str(others[0].data))
         site.next_holder().says("large.db is missing")
+
+
+@pytest.mark.parametrize("command", ["rm large.db", "echo new > large.db"])
+def test_its_content_is_kept_when_the_program_takes_it_away(site, command):
+    m = start(site[0])
+    m.shell(command)
+    kept = wait_until("it is kept", lambda: [path for path in m.data.glob(".deleted-dust/**/large.db")
+                                             if path.stat().st_size > BYTES], 60)
+    assert plain(str(kept[0]), SIZE) == [(BYTES,)]
+
+
+def test_no_empty_database_takes_the_place_of_one_that_is_gone(site):
+    m = start(site[0])
+    m.kill()
+    (m.data / "large.db").unlink()
+    start(m)
+    if not (m.data / "large.db").exists():  # otherwise it had been stored
+        m.says("large.db is missing or incomplete")
+        with pytest.raises(SqlError):
+            m.query("large.db", "SELECT count(*) FROM sqlite_master")

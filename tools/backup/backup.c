@@ -18,6 +18,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
+#include "tools/database_file/deferred_files.h"
 #include "tools/database_file/names.h"
 #include "tools/dust/behind_log.h"
 #include "tools/dust/connect.h"
@@ -28,7 +29,6 @@
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
-#include "tools/file_replication/deferral.h"
 #include "tools/file_replication/overlap.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
@@ -65,7 +65,7 @@ static int open_with_files(const struct request *r, const char *path, sqlite3 **
     int rv = open_current(r, path, db);
 
     if (rv == EXIT_OK && !r->stale) {
-        deferral_await(first_database_named(path, first));
+        deferred_files_await(first_database_named(path, first));
     }
     return rv;
 }

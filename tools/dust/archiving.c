@@ -21,6 +21,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/database_file/deferred_files.h"
 #include "tools/dust/archive_history.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_settings.h"
@@ -35,7 +36,6 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
-#include "tools/file_replication/deferral.h"
 #include "tools/file_replication/overlap.h"
 #include "vfs/util/clock.h"
 
@@ -194,7 +194,7 @@ static int start_archiver(const char *path, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
-    deferral_await(first_database_named(path, first)); /* its first snapshot is to have every file */
+    deferred_files_await(first_database_named(path, first)); /* its first snapshot is to have every file */
     known_archives_note(&settings->archiver, settings->key_path, !settings->once);
     pthread_mutex_lock(&mutex);
     rv = module->start(&settings->archiver, &archiver, e);

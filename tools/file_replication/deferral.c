@@ -9,7 +9,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/sync_status.h"
-#include "tools/database_file/flush_request.h"
+#include "tools/database_file/deferred_files.h"
 #include "tools/file_replication/databases.h"
 #include "tools/file_replication/large_files.h"
 #include "tools/file_replication/store.h"
@@ -21,11 +21,7 @@
 
 #define DEFERRAL_MS 10000U
 #define LOOK_MS 200U
-#define SMALLEST_BYTES (16 << 20) /* a smaller file is stored in a moment */
 #define SQLITE_MAGIC "SQLite format 3"
-
-/* An empty file in the first database's state directory. It is there while a file may be deferred. */
-#define SIGN_NAME SYNC_FILE_PREFIX "deferring"
 
 /* Would anything have a use for a stored copy? */
 static bool is_copy_wanted(struct sync *s)
@@ -47,7 +43,7 @@ bool deferral_is_allowed(struct sync *s)
 
 static bool is_large(const struct stat *st)
 {
-    return S_ISREG(st->st_mode) && st->st_size >= SMALLEST_BYTES && st->st_size <= SYNC_FILE_MAX;
+    return S_ISREG(st->st_mode) && st->st_size >= DEFERRAL_MIN_BYTES && st->st_size <= SYNC_FILE_MAX;
 }
 
 bool deferral_suits(struct sync *s, const struct location *at)
@@ -73,11 +69,12 @@ bool deferral_goes_on(const struct large_file *f, const struct location *at)
 
 void deferral_begin(struct sync *s, struct large_file *f)
 {
-    int sign = ownership_open(DATA_FILE(s->settings->first, SIGN_NAME), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
+    int sign =
+        ownership_open(DATA_FILE(s->settings->first, DEFERRAL_SIGN), O_WRONLY | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
 
     assert(f->kind == LARGE_UNSTORED);
     if (sign < 0) {
-        err_sys(sync_error(s), errno, "cannot create %s", DATA_FILE(s->settings->first, SIGN_NAME));
+        err_sys(sync_error(s), errno, "cannot create %s", DATA_FILE(s->settings->first, DEFERRAL_SIGN));
     }
     fd_close(sign);
     f->is_deferred = true;
@@ -86,7 +83,7 @@ void deferral_begin(struct sync *s, struct large_file *f)
 
 static void remove_sign(const struct sync *s)
 {
-    unlink(DATA_FILE(s->settings->first, SIGN_NAME));
+    unlink(DATA_FILE(s->settings->first, DEFERRAL_SIGN));
 }
 
 void deferral_step(struct sync *s, struct large_files *all, const struct imports *imports)
@@ -133,6 +130,22 @@ static bool find_import(struct sync *s, char path[PATH_MAX])
     return false;
 }
 
+/* A row with an older token counts as a lost file (creation.c). The first version deletes the rows that get this term's. */
+static void claim_files_that_are_here(struct sync *s)
+{
+    char key[KEY_SIZE] = "", path[FULL_PATH_SIZE];
+    sqlite3_stmt *row;
+
+    while ((row = sql_query(&s->store, "SELECT path FROM unstored WHERE member = ? AND path > ? ORDER BY path", "ik",
+                s->member, key)) != NULL) {
+        snprintf(key, sizeof key, "%s", sql_text(row, 0));
+        sqlite3_reset(row);
+        if (access(paths_full(s, key, path), F_OK) == 0) {
+            sql_run(&s->store, "UPDATE unstored SET token = ? WHERE path = ?", "ik", s->local.token, key);
+        }
+    }
+}
+
 void deferral_resume(struct sync *s, struct large_files *all)
 {
     char path[PATH_MAX] = "";
@@ -142,8 +155,7 @@ void deferral_resume(struct sync *s, struct large_files *all)
         return;
     }
 
-    /* The files are still here, so they must not count as lost (creation.c). The first version deletes their rows. */
-    sql_run(&s->store, "UPDATE unstored SET token = ? WHERE member = ?", "ii", s->local.token, s->member);
+    claim_files_that_are_here(s);
     all->has_news = true;
 
     /* There is no stored file to go back to, so an interrupted import is not withdrawn. An open repeats it. */
@@ -162,17 +174,4 @@ bool deferral_holds_back(struct sync *s)
         &s->store, "SELECT id FROM member WHERE is_chosen = ? AND id != ?", "ii", (int64_t)IS_DEFERRING, s->member);
 
     return other != 0 && sql_run(&s->store, "SELECT 1 FROM temp.dust_members WHERE id = ?", "i", other);
-}
-
-void deferral_await(const char *first)
-{
-    struct flush_request all;
-
-    if (access(DATA_FILE(first, SIGN_NAME), F_OK) != 0) {
-        return;
-    }
-
-    /* After a failure the store still lists the files as unstored, so whoever saves it is told. */
-    flush_request_init(&all, FLUSH_ALL, &(struct stat){.st_mode = 0});
-    (void)flush_request_send(&(struct flush_sender){.first = first}, &all);
 }

@@ -10,10 +10,12 @@
  * Invariants
  *   - While a file is deferred or importing, the store's table `unstored` lists it, and the holder's row of `member` has
  *     IS_DEFERRING. No other member takes the lock then, unless the operator runs `dust files use`.
- *   - A backup and an archiver on this machine begin only when none is left (deferral_await).
+ *   - A backup and an archiver on this machine begin only when none is left (tools/database_file/deferred_files.h).
+ *   - So does a call that deletes, renames or empties a large file, if the view sees it. The old content is then kept as usual.
  *
  * Failure cases
  *   - The holder dies: its next term finishes the imports, and stores the other files before the program starts.
+ *   - A file is gone by then: it is named as lost, as in the next case.
  *   - Its machine is lost, and the operator goes on without it: the files are named as lost, and no empty database takes their place.
  *   - The store is saved all the same, as on another machine: the copy names the files, and counts as incomplete (export.h). */
 #ifndef DUST_TOOLS_FILE_REPLICATION_DEFERRAL_H
@@ -47,8 +49,5 @@ void deferral_resume(struct sync *s, struct large_files *all);
 
 /* Has another member files that only its machine has? */
 bool deferral_holds_back(struct sync *s);
-
-/* Has the holder on this machine store its deferred files, and waits for that. It does nothing if there are none. Any process. */
-void deferral_await(const char *first);
 
 #endif

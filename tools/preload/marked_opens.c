@@ -13,6 +13,7 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/common/local_files.h"
+#include "tools/database_file/deferred_files.h"
 #include "tools/database_file/names.h"
 #include "tools/database_file/pending.h"
 #include "tools/database_file/sqlite_opens.h"
@@ -162,7 +163,7 @@ __attribute__((noinline)) static bool is_ordinary_file(int dirfd, const char *pa
         return false;
     }
     is_ordinary = program_resolve(dirfd, path, false, file) && local_files_is_covered(program.covered, file) &&
-                  !has_special_name(file) && !may_become_database(file);
+                  !has_special_name(file) && !may_become_database(file) && !deferred_files_may_exist(program.member);
     return program_leave(is_ordinary, saved);
 }
 

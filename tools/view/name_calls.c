@@ -4,6 +4,7 @@
 #include <string.h>
 
 #include "raft/identity/database_name.h"
+#include "tools/database_file/deferred_files.h"
 #include "tools/database_file/names.h"
 #include "tools/database_file/operations.h"
 #include "tools/database_file/pending.h"
@@ -92,6 +93,7 @@ static int64_t unlink_by_name(struct view_table *list, const struct caller *c, s
     if (answer != 0) {
         return answer;
     }
+    deferred_files_await_for(list->settings.rules.member, text);
 
     /* Of the other files, only a database's journal, WAL and index concern the view. */
     if (!names_is_member(text) && !is_being_written(list, text) && !is_directory_member(text) &&
@@ -150,6 +152,9 @@ int64_t name_call_truncate(struct view_table *list, const struct caller *c, stru
     char text[PATH_MAX];
     int64_t answer = read_path(list, c, path, text);
 
+    if (answer == 0) {
+        deferred_files_await_for(list->settings.rules.member, text);
+    }
     if (answer != 0 || !names_is_member(text) || is_dusts_own(list, c, text)) {
         return answer != 0 ? answer : ANSWER_PASS;
     }
@@ -170,6 +175,8 @@ static int64_t read_both(struct view_table *list, const struct caller *c, struct
     if (answer != 0) {
         return answer;
     }
+    deferred_files_await_for(list->settings.rules.member, from);
+    deferred_files_await_for(list->settings.rules.member, to);
     if (!(names_rename_matters(list->settings.rules.patterns, from, to) || is_being_written(list, from) ||
             is_being_written(list, to)) ||
         is_dusts_own(list, c, from) || is_dusts_own(list, c, to)) {

@@ -11,6 +11,7 @@
 #include "tools/common/local_files.h"
 #include "tools/common/member_path.h"
 #include "tools/database_file/content.h"
+#include "tools/database_file/deferred_files.h"
 #include "tools/database_file/late_arrivals.h"
 #include "tools/database_file/names.h"
 #include "tools/database_file/overwrite.h"
@@ -492,6 +493,9 @@ static int64_t open_resolved(
     int64_t answer = ANSWER_PASS;
     enum view_file file;
 
+    if ((call.flags & O_TRUNC) != 0) {
+        deferred_files_await_for(list->settings.rules.member, path);
+    }
     if (overwrites && strlen(path) <= DATABASE_PATH_MAX) {
         answer = open_to_overwrite(list, c, path, call.flags, call.mode);
     }
