@@ -48,7 +48,17 @@ class HeldBack:
         for version in range(1, 5):  # from which the member learns how long a flush takes
             self.commit([f"PRAGMA user_version = {version}"])
         self.uri = uri + f"timeout={timeout_ms}"
-        self.reader.open(self.uri, uri=True)
+        cluster.wait_until("the reader has opened it", self.open_reader)
+
+    def open_reader(self):
+        """The short `timeout` also limits the first open of an added database."""
+        try:
+            self.reader.open(self.uri, uri=True)
+        except cluster.SqlError as error:
+            if error.name != "SQLITE_BUSY":
+                raise
+            return False
+        return True
 
     def set_flush(self, ms):
         with open(self.control, "r+b") as file:
