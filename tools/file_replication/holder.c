@@ -224,7 +224,8 @@ static void name_lost_files(struct sync *s)
     char path[FULL_PATH_SIZE];
 
     for (; row != NULL; row = sql_next(&s->store, row)) {
-        log_warning("%s is missing or incomplete: it is large, and member %s had not finished storing it. "
+        log_warning("%s is missing or incomplete: member %s had not finished storing it, because it is larger than "
+                    "--files-max, or a large database of the first start. "
                     "Copy it from that machine, which sets it aside when it returns",
             paths_full(s, sql_text(row, 0), path), sql_text(row, 1));
     }
