@@ -1,4 +1,6 @@
 """What `dust recover` has saved is the data of the next cluster, whichever command line starts that."""
+import hashlib
+import itertools
 import json
 import os
 import shutil
@@ -140,6 +142,16 @@ def test_dust_start_takes_all_of_them(box, url):
     assert_goes_on_in_archive(box, url, root)
     dust("backup", box.path("copy.db"), root + "/queue.db")
     assert Path(box.path("copy.db")).read_bytes()[72:92] == bytes(20)  # a backup has no origin
+
+
+def test_a_directory_above_is_not_taken_for_the_root_by_its_hash(box, url):
+    def short_hash(name):
+        return hashlib.blake2b(name.encode(), digest_size=16).digest()[:2]
+    folder = next(f"d{i}" for i in itertools.count() if short_hash(f"d{i}/.member") == short_hash(".member"))
+    os.rename(recovered(box, url), box.path(folder))
+    server = Daemon(box, *line("serve DIR", box.path(folder), "--bind", address()))
+    server.says("has recovered or restored databases")
+    assert f"/{folder}/ has recovered or restored databases" in server.log()
 
 
 def test_a_hidden_file_need_not_be_moved_along(box, url):

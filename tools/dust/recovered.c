@@ -107,10 +107,11 @@ static bool choose_root(struct search *s)
 
     restored_read_origin(s->first, origin);
 
-    /* A part's origin depends on its name, so try each tail of the path. The root is what comes before the match. */
-    for (const char *slash = strchr(s->first, '/'); slash != NULL && !is_part; slash = strchr(slash + 1, '/')) {
-        is_part = is_part_named(origin, slash + 1);
-        name = is_part ? slash + 1 : name;
+    /* A part's origin depends on its name, so try each tail of the path. The root is what comes before the match. The origin
+     * has only two bytes of the name's hash, so the shortest tail comes first: a longer one could match by chance. */
+    for (const char *tail = name; tail != s->first && !is_part; tail--) {
+        is_part = tail[-1] == '/' && is_part_named(origin, tail);
+        name = is_part ? tail : name;
     }
     if (!is_part && s->patterns != NULL && patterns_own_root(s->patterns, above) &&
         strncmp(s->first, above, strlen(above)) == 0 && s->first[strlen(above)] == '/') {
