@@ -26,7 +26,7 @@ struct known_listing {
 struct early_rows {
     struct dfile *file;
     struct private_conn *private_conn;
-    sqlite3_stmt *query; /* the one that is early; else NULL */
+    sqlite3_stmt *query; /* the query that has not waited, or NULL */
     struct rerun rows;   /* its rows, as the private connection got them, */
     size_t rows_seen;    /* and how far the program has come in them */
     struct known_listing listings[LISTINGS_MAX];
@@ -129,7 +129,7 @@ void early_rows_statement(struct conn *c, sqlite3_stmt *stmt)
         withdraw_offer(c);
     }
 
-    /* A statement that has never run may have the address and the text of one that is gone. */
+    /* A new statement may reuse the address and the text of a finalized one. */
     if (c->early_rows != NULL && c->lib->api->stmt_status(stmt, SQLITE_STMTSTATUS_RUN, 0) == 0) {
         place_of(c->early_rows, stmt)->stmt = NULL;
     }

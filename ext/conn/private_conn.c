@@ -50,7 +50,7 @@ static void disconnect(struct private_conn *p)
     p->db = NULL;
 }
 
-/* After a change of the schema it starts anew, because a run must not spend its steps and pages on loading that. */
+/* It reconnects after a schema change, so that loading the schema does not count against the limits of a run. */
 static bool connect_for(struct private_conn *p, const struct dfile *f)
 {
     if (p->db != NULL && memcmp(p->lasting, f->lasting, sizeof p->lasting) == 0) {
