@@ -308,3 +308,26 @@ void kill_descendants(void)
         child = signal_children(SIGKILL, NULL);
     } while (child != 0 && (waitpid(child, NULL, 0) == child || errno == EINTR));
 }
+
+/* Puts a status from waitpid into words for the log, with the names of the common signals. */
+const char *describe_ending(int status, char out[ENDING_SIZE])
+{
+    static const char *const names[] = {[SIGHUP] = "SIGHUP",
+        [SIGINT] = "SIGINT",
+        [SIGILL] = "SIGILL",
+        [SIGABRT] = "SIGABRT",
+        [SIGBUS] = "SIGBUS",
+        [SIGFPE] = "SIGFPE",
+        [SIGKILL] = "SIGKILL",
+        [SIGSEGV] = "SIGSEGV",
+        [SIGTERM] = "SIGTERM"};
+
+    if (!WIFSIGNALED(status)) {
+        snprintf(out, ENDING_SIZE, "exited with %d", WEXITSTATUS(status));
+    } else if (WTERMSIG(status) <= SIGTERM && names[WTERMSIG(status)] != NULL) {
+        snprintf(out, ENDING_SIZE, "was killed by %s", names[WTERMSIG(status)]);
+    } else {
+        snprintf(out, ENDING_SIZE, "was killed by signal %d", WTERMSIG(status));
+    }
+    return out;
+}

@@ -34,6 +34,10 @@ bool process_lacks_dust(pid_t pid);
 #define PROCESS_COMMAND_SIZE 192
 void process_command(pid_t pid, char out[PROCESS_COMMAND_SIZE]);
 
+/* "exited with 1" or "was killed by SIGSEGV", for a status from waitpid. Returns `out`. */
+#define ENDING_SIZE 48U
+const char *describe_ending(int status, char out[ENDING_SIZE]);
+
 /* The systemd service that it belongs to. False, with an empty text: there is none. */
 bool process_unit(pid_t pid, char out[NAME_MAX + 1]);
 

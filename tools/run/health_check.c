@@ -1,12 +1,7 @@
 #include "tools/run/health_check.h"
 
 #include <assert.h>
-#include <errno.h>
-#include <fcntl.h>
-#include <poll.h>
 #include <pthread.h>
-#include <signal.h>
-#include <spawn.h>
 #include <stdatomic.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -18,13 +13,13 @@
 #include "tools/common/complain.h"
 #include "tools/common/local_files.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/short_command.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
 #include "vfs/util/typed.h"
 
 #define PERIOD_MS 1000U
 #define AFTER_FAILURE_MS 500U
-#define LOOK_MS 20
 #define STOP_MS 1000U
 #define SHELL "/bin/sh"
 #define WORDS_MAX 64
@@ -34,7 +29,7 @@ static struct {
     const char *text;
     uint64_t timeout_ms;
     const struct http_client_functions *http; /* NULL: it is a command */
-    char **argv, **environment;
+    const char **argv, **environment;
 
     bool has_thread;
     pthread_t thread;
@@ -63,102 +58,20 @@ static bool ask_url(unsigned epoch, char why[PROBLEM_SIZE])
 
 /* ---- a command ---- */
 
-/* Starts the check's command, with its stdout and stderr on `output`. Returns 0 or an errno value. */
-static int spawn(int output, pid_t *child)
-{
-    posix_spawn_file_actions_t actions;
-    posix_spawnattr_t attributes;
-    sigset_t none, all;
-    int error;
-
-    sigemptyset(&none);
-    sigfillset(&all);
-    posix_spawn_file_actions_init(&actions);
-    posix_spawnattr_init(&attributes);
-    posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
-    posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
-
-    /* The command must not inherit dust's blocked signals. It gets its own process group, to be killed as a whole. */
-    posix_spawnattr_setsigmask(&attributes, &none);
-    posix_spawnattr_setsigdefault(&attributes, &all);
-    posix_spawnattr_setflags(&attributes, POSIX_SPAWN_SETSIGMASK | POSIX_SPAWN_SETSIGDEF | POSIX_SPAWN_SETPGROUP);
-    error = posix_spawnp(child, check.argv[0], &actions, &attributes, check.argv, check.environment);
-    posix_spawn_file_actions_destroy(&actions);
-    posix_spawnattr_destroy(&attributes);
-    return error;
-}
-
-/* Keeps the beginning of the output, and drops the rest. False at its end. */
-static bool read_output(int fd, char said[OUTPUT_SIZE])
-{
-    size_t kept = strlen(said);
-    char bytes[4096];
-    ssize_t n = read(fd, bytes, sizeof bytes);
-
-    snprintf(said + kept, OUTPUT_SIZE - kept, "%.*s", n > 0 ? (int)n : 0, bytes);
-    return n > 0;
-}
-
-static bool has_exited(pid_t child)
-{
-    siginfo_t info = {0};
-
-    return waitid(P_PID, (id_t)child, &info, WEXITED | WNOHANG | WNOWAIT) != 0 || info.si_pid != 0;
-}
-
-/* Collects the command's output until it ends, and then kills its process group. Returns false if it took too long, or
- * the check was cancelled. */
-static bool await_command(pid_t child, int output, unsigned epoch, int *status, char said[OUTPUT_SIZE])
-{
-    struct pollfd readable = {.fd = output, .events = POLLIN};
-    uint64_t until_ms = clock_ms() + check.timeout_ms;
-    bool has_ended = false;
-
-    while (!has_ended && clock_ms() < until_ms && !is_cancelled(&epoch)) {
-        has_ended = has_exited(child);
-        if (poll(&readable, 1, has_ended ? 0 : LOOK_MS) > 0 && !read_output(output, said)) {
-            readable.fd = -1;
-        }
-    }
-
-    /* The child is reaped only after the kill, so that the id of its group cannot have been reused. */
-    kill(-child, SIGKILL);
-    for (until_ms = clock_ms() + STOP_MS; waitpid(child, status, WNOHANG) == 0 && clock_ms() < until_ms;) {
-        poll(NULL, 0, 1);
-    }
-    return has_ended;
-}
-
-/* Runs the check's command once. Returns whether it has passed; `why` says how it ended, with its first line of
- * output. */
 static bool run_command(unsigned epoch, char why[PROBLEM_SIZE])
 {
-    char said[OUTPUT_SIZE] = "", ending[ENDING_SIZE];
-    int output[2], status = W_EXITCODE(EXIT_FAILED, 0), error;
-    bool has_ended;
-    pid_t child;
+    char output[OUTPUT_SIZE];
+    const struct short_command command = {.argv = check.argv,
+        .environment = check.environment,
+        .timeout_ms = check.timeout_ms,
+        .is_cancelled = is_cancelled,
+        .ctx = &epoch,
+        .output = output,
+        .output_size = sizeof output};
 
     while (waitpid(-1, NULL, WNOHANG | __WNOTHREAD) > 0) { /* earlier ones that were slow to die */
     }
-    if (pipe2(output, O_CLOEXEC) != 0) {
-        snprintf(why, PROBLEM_SIZE, "cannot create a pipe: %s", strerror(errno));
-        return false;
-    }
-    error = spawn(output[1], &child);
-    close(output[1]);
-    has_ended = error == 0 && await_command(child, output[0], epoch, &status, said);
-    close(output[0]);
-    said[strcspn(said, "\r\n")] = '\0';
-    if (error != 0) {
-        snprintf(why, PROBLEM_SIZE, "cannot run %s: %s", check.argv[0], strerror(error));
-    } else if (!has_ended) {
-        snprintf(why, PROBLEM_SIZE, "the command did not end within %.3g s", (double)check.timeout_ms / 1000);
-    } else {
-        snprintf(why, PROBLEM_SIZE, "the command %s%s%s", describe_ending(status, ending), said[0] != '\0' ? ": " : "",
-            said);
-    }
-    return has_ended && status == 0;
+    return short_command_run(&command, why, PROBLEM_SIZE);
 }
 
 /* ---- the thread ---- */
@@ -233,15 +146,15 @@ void health_check_latest(struct check_result *out)
 
 /* Returns the environment for the check's command, or NULL. The command sees the databases as the program does, but the
  * files that it writes are not noted as the program's. */
-static char **copy_environment(void)
+static const char **copy_environment(void)
 {
     size_t n = 0, kept = 0;
-    char **copy;
+    const char **copy;
 
     while (environ[n] != NULL) {
         n++;
     }
-    copy = (char **)calloc(n + 1, sizeof *copy);
+    copy = (const char **)calloc(n + 1, sizeof *copy);
     for (size_t i = 0; copy != NULL && i < n; i++) {
         if (strncmp(environ[i], LOCAL_FILES_VARIABLE "=", sizeof LOCAL_FILES_VARIABLE) != 0) {
             copy[kept++] = environ[i];
@@ -288,8 +201,7 @@ static int configure_url(const char *url)
 /* Builds the arguments that run the check's command, through the shell if there is one. Returns an exit code. */
 static int configure_command(const char *text)
 {
-    static char shell[] = SHELL, option[] = "-c";
-    static char *argv[WORDS_MAX + 1] = {shell, option};
+    static const char *argv[WORDS_MAX + 1] = {SHELL, "-c"};
     static char *copy;
     char *rest = NULL;
     size_t n = 0;

@@ -1,9 +1,6 @@
 #include "tools/run/supervision.h"
 
 #include <assert.h>
-#include <signal.h>
-#include <stdio.h>
-#include <sys/wait.h>
 
 #include "vfs/util/numbers.h"
 
@@ -183,27 +180,4 @@ uint64_t supervision_reluctance_ms(const struct supervision *s, const struct pro
         return OBSTRUCTED_RELUCTANCE_MS;
     }
     return s->short_runs != 0 && advice->others_use_lock ? UNSTEADY_RELUCTANCE_MS : 0;
-}
-
-/* Puts a status from waitpid into words for the log, with the names of the common signals. */
-const char *describe_ending(int status, char out[ENDING_SIZE])
-{
-    static const char *const names[] = {[SIGHUP] = "SIGHUP",
-        [SIGINT] = "SIGINT",
-        [SIGILL] = "SIGILL",
-        [SIGABRT] = "SIGABRT",
-        [SIGBUS] = "SIGBUS",
-        [SIGFPE] = "SIGFPE",
-        [SIGKILL] = "SIGKILL",
-        [SIGSEGV] = "SIGSEGV",
-        [SIGTERM] = "SIGTERM"};
-
-    if (!WIFSIGNALED(status)) {
-        snprintf(out, ENDING_SIZE, "exited with %d", WEXITSTATUS(status));
-    } else if (WTERMSIG(status) <= SIGTERM && names[WTERMSIG(status)] != NULL) {
-        snprintf(out, ENDING_SIZE, "was killed by %s", names[WTERMSIG(status)]);
-    } else {
-        snprintf(out, ENDING_SIZE, "was killed by signal %d", WTERMSIG(status));
-    }
-    return out;
 }

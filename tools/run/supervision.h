@@ -23,7 +23,6 @@
 #define STUCK_MS 3000U
 #define START_MS 300000U
 #define PROBLEM_SIZE 200U
-#define ENDING_SIZE 48U
 
 struct check_result {
     bool is_known, passes;
@@ -78,8 +77,5 @@ bool supervision_is_candidate(const struct supervision *s, uint64_t restart_age_
 
 /* For how long a free lock is left to the other members. */
 uint64_t supervision_reluctance_ms(const struct supervision *s, const struct program_advice *advice);
-
-/* "exited with 1" or "was killed by SIGSEGV", for a status from waitpid. Returns `out`. */
-const char *describe_ending(int status, char out[ENDING_SIZE]);
 
 #endif
