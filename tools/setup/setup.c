@@ -25,10 +25,8 @@
 #include "tools/common/complain.h"
 #include "tools/common/open_files.h"
 #include "tools/common/text.h"
-#include "tools/doctor/finding_list.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/promotion.h"
-#include "tools/dust/subcommands.h"
 #include "tools/file_replication/kept_edits.h"
 #include "tools/file_replication/settings.h"
 #include "tools/setup/child.h"
@@ -40,7 +38,6 @@
 #include "tools/setup/planning.h"
 #include "tools/setup/starting.h"
 #include "tools/setup/subcommands.h"
-#include "tools/setup/unit_commands.h"
 #include "vfs/util/data_dir.h"
 
 #define DATA_MODE 0750
@@ -360,32 +357,4 @@ int run_setup(struct request *r)
         rv = settle_earlier_run(&in);
     }
     return rv == EXIT_OK ? set_up(&in, &invitation) : rv;
-}
-
-static void check_drop_in(void *findings, const struct unit *u)
-{
-    bool has_drop_in = unit_present_drop_in(u)[0] != '\0';
-
-    if (!has_drop_in && strstr(u->files, "dust ") == NULL && strcmp(unit_property(u, "ActiveState"), "active") == 0) {
-        findings_add(findings,
-            (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
-                sqlite3_mprintf("%s has lost the drop-in of `dust setup`, so it starts without dust", u->name),
-                sqlite3_mprintf("To write it again:"), sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
-    } else if (unit_drop_in_is_outdated(u)) {
-        findings_add(findings,
-            (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
-                sqlite3_mprintf(
-                    "The commands of %s have changed since `dust setup`, and this machine still runs the former ones",
-                    u->name),
-                sqlite3_mprintf("To use the new ones, which restarts the unit here:"),
-                sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
-    }
-}
-
-int run_doctor_with_units(struct request *r)
-{
-    struct findings found = {.n = 0};
-
-    units_visit_set_up(check_drop_in, &found);
-    return run_doctor(r, found);
 }

@@ -1,0 +1,36 @@
+/* dust doctor, with the findings about the units of `dust setup`. Those are on this machine only, so no member knows them. */
+#include <string.h>
+
+#include "tools/doctor/finding_list.h"
+#include "tools/dust/subcommands.h"
+#include "tools/setup/dialog.h"
+#include "tools/setup/subcommands.h"
+#include "tools/setup/unit_commands.h"
+
+static void check_drop_in(void *findings, const struct unit *u)
+{
+    bool has_drop_in = unit_present_drop_in(u)[0] != '\0';
+
+    if (!has_drop_in && strstr(u->files, "dust ") == NULL && strcmp(unit_property(u, "ActiveState"), "active") == 0) {
+        findings_add(findings,
+            (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
+                sqlite3_mprintf("%s has lost the drop-in of `dust setup`, so it starts without dust", u->name),
+                sqlite3_mprintf("To write it again:"), sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
+    } else if (unit_drop_in_is_outdated(u)) {
+        findings_add(findings,
+            (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
+                sqlite3_mprintf(
+                    "The commands of %s have changed since `dust setup`, and this machine still runs the former ones",
+                    u->name),
+                sqlite3_mprintf("To use the new ones, which restarts the unit here:"),
+                sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
+    }
+}
+
+int run_doctor_with_units(struct request *r)
+{
+    struct findings found = {.n = 0};
+
+    units_visit_set_up(check_drop_in, &found);
+    return run_doctor(r, found);
+}
