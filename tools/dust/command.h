@@ -37,7 +37,8 @@ struct request {
     uint64_t files_max;
     bool changes;
     uint64_t changes_keep;
-    const char *webhook;
+    const char *webhook, *probe, *alert;
+    struct selection addresses;
     const char *after;
     struct selection tables;
     bool timeout_given;
