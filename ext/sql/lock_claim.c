@@ -294,7 +294,7 @@ struct deadline claim_deadline(const struct lock_claim *h)
 }
 
 /* Gives the lock up after the program has ended. */
-bool claim_release(struct lock_claim *h)
+static bool give_up(struct lock_claim *h, bool comes_back)
 {
     struct err e;
     int rv = begin_change(h, &e);
@@ -309,12 +309,26 @@ bool claim_release(struct lock_claim *h)
     }
 
     /* A lock that is moving is kept for its next holder, so that no other member takes it. */
-    if (lock_is_moving(row)) {
+    if (lock_is_moving(row) && !lock_awaits_restart(row)) {
         row->state = LOCK_RESERVED;
+    } else if (comes_back) {
+        row->state = LOCK_RESERVED;
+        row->next = row->member;
+        row->lease_ms = row->lease_ms > RESTART_LEASE_MS ? row->lease_ms : RESTART_LEASE_MS;
     } else {
         lock_table_remove(&h->seen.table, row);
     }
     return end_change(h, DUST_OK, &e) == DUST_OK;
+}
+
+bool claim_release(struct lock_claim *h)
+{
+    return give_up(h, false);
+}
+
+bool claim_reserve(struct lock_claim *h)
+{
+    return give_up(h, true);
 }
 
 /* ---- moving it ---- */
@@ -331,6 +345,9 @@ int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct
         rv = err_set(e, DUST_EXISTS, "the lock %s was taken by dust_lock(), and stays with its connection", h->name);
     } else if (rv == DUST_OK && row->state == LOCK_PAUSED) {
         rv = err_set(e, DUST_EXISTS, "the program of the lock %s is paused. Run `dust resume` first", h->name);
+    } else if (rv == DUST_OK && lock_awaits_restart(row)) {
+        rv = err_set(e, DUST_EXISTS, "the program of the lock %s is restarting on member %llu. Wait for that", h->name,
+            (unsigned long long)row->member);
     } else if (rv == DUST_OK && lock_is_moving(row)) {
         rv = err_set(e, DUST_EXISTS, "the lock %s is already moving to member %llu. Wait for that", h->name,
             (unsigned long long)row->next);

@@ -5,6 +5,7 @@
  *   waiting ──the lock is free, or reserved for this member──▶ holding, with a new token
  *   waiting ──a majority has heard no renewal for the lease──▶ holding
  *   holding ──claim_release──▶ waiting
+ *   holding ──claim_reserve──▶ waiting, with the lock reserved for this member's next process
  *
  * A paused lock stays in the table when it is released, and stays paused when it is taken. Only its own member takes it.
  *
@@ -18,6 +19,7 @@
  *   - Writers keep a long queue: each attempt to take the lock waits longer in it, up to half a minute.
  *   - It cannot be released: it expires, or this process takes it again once there is a majority.
  *   - The table is full: a connection's lock whose lease has run out makes room.
+ *   - The next process does not come for its reservation: any member takes the lock after RESTART_LEASE_MS.
  *   - The member to which it is to move has no waiting process: the holder is never told to stop.
  *
  * One thread at a time. Results are dust's codes. */
@@ -28,6 +30,7 @@
 
 #define CLAIM_RENEW_MS 200
 #define CLAIM_LOOK_MS 50
+#define RESTART_LEASE_MS 20000U
 
 #define WEBHOOK_LOCK "dust.webhook" /* no program may have it */
 
@@ -77,6 +80,10 @@ struct deadline claim_deadline(const struct lock_claim *h);
 
 /* The program has ended. Returns whether the lock is known to be released. */
 bool claim_release(struct lock_claim *h);
+
+/* The same, for a process that is about to be started again: no other member takes the lock for RESTART_LEASE_MS. A lock that is
+ * moving or paused stays so. */
+bool claim_reserve(struct lock_claim *h);
 
 /* For `dust transfer --lock`: offers the lock to a member, or withdraws that offer. */
 int claim_offer(struct lock_claim *h, uint64_t member, bool is_withdrawn, struct err *e);

@@ -13,7 +13,7 @@ dust_command_sources += webhook_sources + tables + files(
   'member_options.c', 'member_state.c', 'move_lock.c', 'only_database.c', 'output.c', 'own_stack.c', 'own_start.c',
   'pasted.c', 'plan.c', 'port_keeper.c', 'progress.c', 'promotion.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c',
   'rename.c', 'restore_if_empty.c', 'restored.c', 'saved_files.c', 'saved_owners.c', 'schema.c', 'serve.c',
-  'shared_folders.c', 'short_command.c', 'sql_intent.c', 'stop.c', 'temporary.c',
+  'service_manager.c', 'shared_folders.c', 'short_command.c', 'sql_intent.c', 'stop.c', 'temporary.c',
 )
 # The static command has tools/static/ instead of these.
 loading_sources = files('../common/libraries.c', '../run/preloading.c', '../view/seccomp_library.c')

@@ -3,12 +3,9 @@
 #include <pthread.h>
 #include <signal.h>
 #include <stdatomic.h>
-#include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/socket.h>
-#include <sys/un.h>
 #include <unistd.h>
 
 #include "ext/member/misspelled.h"
@@ -24,6 +21,7 @@
 #include "tools/dust/own_start.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
+#include "tools/dust/service_manager.h"
 
 #define LOOK_S 1
 #define LEADERLESS_LOOKS 10 /* without a leader, until nobody is to wait for this member */
@@ -31,36 +29,13 @@
 static char first[REAL_PATH_SIZE]; /* the member's first database */
 static atomic_bool is_open;
 
-/* sd_notify(3), if there is somebody to be told. */
-static void notify(const char *state)
-{
-    const char *path = getenv("NOTIFY_SOCKET");
-    struct sockaddr_un a = {.sun_family = AF_UNIX};
-    size_t n = path != NULL ? strlen(path) : 0;
-    int fd;
-
-    if (n == 0 || n >= sizeof a.sun_path || (path[0] != '/' && path[0] != '@')) {
-        return;
-    }
-    memcpy(a.sun_path, path, n);
-    if (path[0] == '@') {
-        a.sun_path[0] = '\0'; /* an abstract name */
-    }
-    fd = socket(AF_UNIX, SOCK_DGRAM | SOCK_CLOEXEC, 0);
-    if (fd >= 0) {
-        (void)!sendto(fd, state, strlen(state), MSG_NOSIGNAL, (struct sockaddr *)&a,
-            (socklen_t)(offsetof(struct sockaddr_un, sun_path) + n));
-        close(fd);
-    }
-}
-
 /* A new member may wait for others that are started only after this one has reported. */
 static void *report_long_wait(void *unused)
 {
     (void)unused;
     sleep(LEADERLESS_LOOKS * LOOK_S);
     if (!atomic_load(&is_open)) {
-        notify("READY=1\n");
+        service_manager_notify("READY=1\n");
     }
     return NULL;
 }
@@ -135,7 +110,7 @@ static enum host_news serve(void)
         }
         if (!is_ready && (member->is_caught_up || (member->leader[0] == '\0' && looks > LEADERLESS_LOOKS))) {
             is_ready = true;
-            notify("READY=1\n");
+            service_manager_notify("READY=1\n");
         }
         if (stop_wait(LOOK_S * 1000) != 0) {
             log_event("received %s, stopping", stop_requested() == SIGINT ? "SIGINT" : "SIGTERM");
@@ -149,6 +124,7 @@ int run_serve(struct request *r)
     enum host_news news;
     int rv;
 
+    service_manager_begin();
     signal(SIGPIPE, SIG_IGN);
     setvbuf(stderr, NULL, _IOLBF, 1 << 12);
     stop_exit_with(http_report_lost_queue);
@@ -157,7 +133,7 @@ int run_serve(struct request *r)
         return rv;
     }
     news = serve();
-    notify("STOPPING=1\n");
+    service_manager_notify("STOPPING=1\n");
     rv = host_stop();
     if (news == HOST_MEMBER_HAS_FAILED) {
         log_event("%s %s",

@@ -15,6 +15,7 @@
 #include "tools/dust/directory.h"
 #include "tools/dust/empty_directories.h"
 #include "tools/dust/own_start.h"
+#include "tools/dust/service_manager.h"
 #include "tools/pause/lost_state.h"
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
@@ -70,6 +71,7 @@ int run_run(struct request *r)
     static struct launch_plan plan;
     int rv;
 
+    service_manager_begin();
     survive_early_hang_up();
     rv = r->data != NULL ? lost_state_await_resume(r) : EXIT_OK;
     if (rv == EXIT_OK) {

@@ -22,6 +22,7 @@
 #include "tools/dust/member_state.h"
 #include "tools/dust/own_start.h"
 #include "tools/dust/promotion.h"
+#include "tools/dust/service_manager.h"
 #include "tools/file_replication/kept_edits.h"
 #include "tools/file_replication/sync.h"
 #include "tools/run/catch_up.h"
@@ -35,6 +36,7 @@
 #include "tools/run/run_proof.h"
 #include "tools/run/run_record.h"
 #include "tools/run/signals.h"
+#include "tools/run/status_line.h"
 #include "tools/run/unseen_writes.h"
 #include "vfs/file/other_members.h"
 #include "vfs/file/stuck_sign.h"
@@ -74,6 +76,7 @@ struct loop {
     uint64_t ran_ms;       /* the length of the last run */
     int proof;             /* see run_proof.h */
     bool stays_here;       /* the lock is kept for the next run */
+    bool has_reserved;     /* the lock is kept for the process that systemd starts next */
     bool has_left;         /* the member has left its cluster, so a server is not to run here any more */
     bool has_described;    /* the log has said what --data has found */
 };
@@ -112,6 +115,7 @@ static void report(struct loop *l, enum program_state state)
     if (state == PROGRAM_RUNNING) {
         own_start_rehearsed(true);
     }
+    status_line_update(l->first, &l->claim, state, l->report.problem);
     l->report.state = state;
     l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
 
@@ -1061,7 +1065,8 @@ static void stay_while_needed(struct loop *l, uint64_t limit_ms)
 
 static void stay_after_last_run(struct loop *l, const struct program_end *end)
 {
-    if (l->claim.name == NULL || end->has_lapsed) {
+    /* With a reservation, no program runs that could need this member's vote, and the application waits for the restart. */
+    if (l->claim.name == NULL || end->has_lapsed || l->has_reserved) {
         return;
     }
     if (signals_stop_signal() != 0) {
@@ -1095,6 +1100,30 @@ static bool run_unless_ending(struct loop *l, struct program_end *end)
     return run_program(l, end);
 }
 
+/* Gives the lock up. `systemctl restart` is to bring the program back on this machine, whose settings may just have changed. */
+static void release_lock(struct loop *l)
+{
+    bool is_restarting;
+
+    signals_limit_next_step();
+    is_restarting = l->claim.waits && service_manager_is_restarting();
+    signals_limit_next_step();
+    if (is_restarting) {
+        log_notice("keeping the lock %s for this machine, because systemd restarts the service", l->claim.name);
+        l->has_reserved = claim_reserve(&l->claim);
+    } else {
+        claim_release(&l->claim);
+    }
+}
+
+/* A restart may be followed by a stop before this process has taken the lock. The others must not wait for it then. */
+static bool leaves_reservation(struct loop *l, bool runs_again)
+{
+    const struct lock_row *row = l->claim.name != NULL ? lock_table_find(&l->claim.seen.table, l->claim.name) : NULL;
+
+    return !runs_again && row != NULL && lock_awaits_restart(row) && row->token == l->claim.former;
+}
+
 /* Releases the files and the lock. A process that is about to end does not wait to release a lock that has lapsed. */
 static void release_after_run(struct loop *l, const struct program_end *end, bool runs_again)
 {
@@ -1104,9 +1133,9 @@ static void release_after_run(struct loop *l, const struct program_end *end, boo
     assert(l->report.state != PROGRAM_STARTING && l->report.state != PROGRAM_RUNNING &&
            l->report.state != PROGRAM_FAILING);
     sync_release();
-    if (l->claim.token != 0 && !keeps_lock) {
-        signals_limit_next_step();
-        claim_release(&l->claim);
+    l->has_reserved = false;
+    if ((l->claim.token != 0 || leaves_reservation(l, runs_again)) && !keeps_lock) {
+        release_lock(l);
     }
     l->claim.token = 0;
 }

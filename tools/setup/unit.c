@@ -12,6 +12,7 @@
 #include "tools/common/outside_record.h"
 #include "tools/common/text.h"
 #include "tools/dust/config_file.h"
+#include "tools/dust/service_manager.h"
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/unit_commands.h"
@@ -21,6 +22,7 @@
 
 /* A machine that waits would never report that it is ready. */
 #define WAITS "Type=simple\nWatchdogSec=0\nPIDFile=\n"
+#define SHOWS_STATUS "NotifyAccess=main\nEnvironment=" OWN_NOTIFY_VARIABLE "=1\n"
 #define RESTART_SETTINGS "Restart=on-failure\nRestartSec=1\nRestartPreventExitStatus=\nRestartPreventExitStatus=2\n"
 #define START_ORDER "[Unit]\nAfter=network-online.target\nWants=network-online.target\nStartLimitIntervalSec=0\n"
 
@@ -273,7 +275,7 @@ const char *unit_drop_in(const struct unit *u, const char *config, const char *d
 {
     const char *launcher = formatted("%s run --config %s", escaped(own_program()), escaped(config));
 
-    return formatted(HEADING START_ORDER "\n[Service]\n" WAITS RESTART_SETTINGS "OOMPolicy=continue\n%s%s",
+    return formatted(HEADING START_ORDER "\n[Service]\n" WAITS SHOWS_STATUS RESTART_SETTINGS "OOMPolicy=continue\n%s%s",
         sandbox_settings(u), unit_commands_under_dust(u, launcher, holds_lock(data, lock)));
 }
 

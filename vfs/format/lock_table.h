@@ -71,6 +71,12 @@ static inline bool lock_is_moving(const struct lock_row *row)
     return row->state == LOCK_ACCEPTED || row->state == LOCK_RESERVED;
 }
 
+/* Has its holder released it only to be started again? */
+static inline bool lock_awaits_restart(const struct lock_row *row)
+{
+    return row->state == LOCK_RESERVED && row->next == row->member;
+}
+
 /* Was it taken by dust_lock()? Such a lock never moves, so its own member is the next. Version 0.8.0 sees it as held. */
 static inline bool lock_is_of_connection(const struct lock_row *row)
 {
