@@ -57,6 +57,7 @@ xxhash = dependency('libxxhash', static: static)
 if cc.has_function('XXH3_64bits_dispatch', prefix: '#include <xxh_x86dispatch.h>', dependencies: xxhash)
   add_project_arguments('-DHAVE_XXH_DISPATCH', language: 'c')
 endif
+libmnl = dependency('libmnl', static: static)
 threads = dependency('threads')
 
 # For code that runs on an application's threads, where dust may add 16 KB to the stack (tests/guest/test_stack.py).
@@ -105,7 +106,7 @@ if static
     link_with: [archive_found ? dustarchive : [], dustchanges, dustdoctor, dustcommon, layers],
     include_directories: root,
     link_args: static_link_args,
-    dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, seccomp, http_found ? http_dependencies : [],
+    dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, xxhash, seccomp, libmnl, http_found ? http_dependencies : [],
       archive_found ? archive_dependencies : [], threads, cc.find_library('m')],
     override_options: ['b_pie=false', 'b_lto=@0@'.format(whole)], # b_pie would add -pie, which asks for a dynamic linker
     install: true,
@@ -149,7 +150,7 @@ dust_command = executable('dust', dust_command_sources, loading_sources, ext_cop
   include_directories: root,
   link_with: [dustchanges, dustdoctor, dustcommon, layers], # the last for what keys and marks look like
   link_args: command_mark,
-  dependencies: [dust, sqlite3, libsodium, xxhash, seccomp_headers, threads, cc.find_library('dl', required: false)],
+  dependencies: [dust, sqlite3, libsodium, xxhash, seccomp_headers, libmnl, threads, cc.find_library('dl', required: false)],
   install_rpath: standalone ? '' : ':'.join('$ORIGIN', '$ORIGIN' / bindir_to_libdir, libdir),
   install: true,
 )
@@ -159,7 +160,7 @@ if standalone
     objects: dust_command.extract_all_objects(recursive: false),
     link_with: [dustchanges, dustdoctor, dustcommon, layers],
     link_args: [command_mark, '-Wl,--export-dynamic-symbol=sqlite3_*'], # for libdust-http.so and libdust-archive.so
-    dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, xxhash, threads],
+    dependencies: [dust, cc.find_library('sqlite3', static: true), cc.find_library('m'), libsodium, xxhash, libmnl, threads],
     install_rpath: '$ORIGIN:$ORIGIN/../lib',
     install: true,
   )

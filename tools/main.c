@@ -24,6 +24,7 @@
 #include "tools/dust/temporary.h"
 #include "tools/pause/lost_state.h"
 #include "tools/pause/paused_commands.h"
+#include "tools/run/address.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/run.h"
 #include "tools/setup/subcommands.h"
@@ -139,6 +140,11 @@ static int run_command(int argc, char **argv)
     if (rv != EXIT_OK) {
         return rv;
     }
+
+    /* It runs as root beside a directory that it does not trust, so it takes none of the steps that prepare for a database. */
+    if (r.command->id == COMMAND_ADDRESS) {
+        return run_address(&r);
+    }
     temporary_choose(&r); /* first, because SQLite reads its variable only once */
     rv = destinations_secure(&r);
     rv = rv == EXIT_OK ? paused_commands_look(&r) : rv;
@@ -152,7 +158,8 @@ static int run_command(int argc, char **argv)
         return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
     }
     dust_opener = command_runs_program(r.command) ? OPENER_RUN : OPENER_COMMAND;
-    if (command_is_among(r.command, READING_COMMANDS) || (r.command->id == COMMAND_UNDO && flags_given(&r, "--apply") == NULL)) {
+    if (command_is_among(r.command, READING_COMMANDS) ||
+        (r.command->id == COMMAND_UNDO && flags_given(&r, "--apply") == NULL)) {
         connect_only_to_read();
     }
     if (command_is_among(r.command, ARCHIVE_READERS) && (rv = archive_source_choose(&r)) != EXIT_OK) {

@@ -15,8 +15,8 @@ from deadline import within
 from tool import DUST, Serve, Served, as_json, run, sql, status
 
 NAMES = ["setup", "invite", "rehearse", "pause", "resume",
-         "serve", "run", "exec", "start", "join", "status", "ready", "doctor", "members", "databases", "log", "changes",
-         "sql", "bench", "remove", "promote", "demote", "transfer", "drop", "rename", "leave",
+         "serve", "run", "exec", "address", "start", "join", "status", "ready", "doctor", "members", "databases", "log",
+         "changes", "sql", "bench", "remove", "promote", "demote", "transfer", "drop", "rename", "leave",
          "key", "backup", "archive", "history", "diff",
          "undo", "verify", "restore", "recover", "refetch", "adopt", "files", "completion"]
 MAN_PAGE = os.path.join(os.path.dirname(LIB), "tools/dust/dust.1")

@@ -13,7 +13,7 @@ from cluster import DUST, LIB, SLOW, wait_until
 
 PACKAGES = ["systemd", "systemd-sysv", "dbus", "iproute2", "procps", "git", "curl", "sqlite3", "pdns-server",
             "pdns-backend-sqlite3", "bind9-dnsutils", "libraft2", "libuv1", "libnanomsg5", "libsodium23", "libxxhash0",
-            "libseccomp2", "libcurl4", "libzstd1"]
+            "libseccomp2", "libmnl0", "libcurl4", "libzstd1"]
 INSTALL = "apt-get update && apt-get install -y --no-install-recommends " + " ".join(PACKAGES)
 
 

@@ -56,7 +56,7 @@ def test_header_and_pkg_config_file_build_a_program(root, tmp_path):
 
 def test_copyright_file_has_every_notice(root):
     notices = re.findall(r"^=+ (\w+)\.txt =+$", (root / "usr/share/doc/dust/copyright").read_text(), re.MULTILINE)
-    assert sorted(notices) == ["dust", "libraft", "libsodium", "libuv", "nanomsg", "xxhash"]
+    assert sorted(notices) == ["dust", "libmnl", "libraft", "libsodium", "libuv", "nanomsg", "xxhash"]
 
 
 def test_has_every_library_of_the_tarball(root, unpacked):

@@ -68,7 +68,7 @@ WRITERS = {
     "join": ["join {} --bind ADDRESS --join 127.0.0.1:1"],
 }
 # These take no destination. `setup` writes in the application's directory only as its user.
-OTHERS = """setup invite rehearse pause resume exec status ready doctor members databases log changes sql bench
+OTHERS = """setup invite rehearse pause resume exec address status ready doctor members databases log changes sql bench
     remove promote demote transfer drop leave history diff undo verify refetch adopt files completion help""".split()
 
 

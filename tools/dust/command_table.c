@@ -48,6 +48,11 @@ const struct command command_table[COMMANDS] = {
         "that runs the program, and exits with 3 on the others. If no machine does, it\n"
         "takes the lock for one run. Under root, it runs as the user of `dust run`,\n"
         "unless it has --as-root."},
+    {COMMAND_ADDRESS, "address", "DIR --address IP", 1, 1, NULL,
+        "give this machine an address while it runs the application",
+        "Run it as root on every machine, beside `dust run --data DIR` with the same\n"
+        "--address. `dust setup --address` does that for you. The address expires by\n"
+        "itself before another machine can take the application over."},
     {COMMAND_START, "start", "app.db|DIR --bind HOST:PORT", 1, 1, NULL,
         "start a new cluster with this database as its first member",
         "The database keeps its contents, and is created if it does not exist. The\n"

@@ -68,6 +68,7 @@ static int check_line(const struct config_line *line, unsigned number)
 static bool is_wanted(const struct request *r, const char *name)
 {
     return command_is_among(r->command, "run serve") ||
+           (r->command->id == COMMAND_ADDRESS && strcmp(name, "--address") == 0) ||
            (command_is_among(r->command, TAKE_LOCK) && strcmp(name, "--lock") == 0);
 }
 

@@ -123,7 +123,7 @@ static const struct flag own_flags[] = {
         .initial = "5m", .variable = "DUST_HTTP_IDLE_TIMEOUT", .help = "longest silence of a client",
         .more = "A connection on which the client sends or reads nothing for that long is closed."},
 
-    {"--config", "NAME", "run serve exec invite rehearse pause resume status ready doctor members databases log changes "
+    {"--config", "NAME", "run serve exec address invite rehearse pause resume status ready doctor members databases log changes "
         "sql bench remove promote demote transfer leave backup history diff undo verify files", COMMAND(TEXT, config),
         .repeat = REPEAT_REFUSED, .help = "use the flags in /etc/dust/NAME.flags, or in a file",
         .more = "`run` and `serve` take [its flags](setup.md#the-file-of-flags), and the others the member's path. All but "
@@ -135,7 +135,7 @@ static const struct flag own_flags[] = {
     {"--advertise", "HOST:PORT", "setup", COMMAND(TEXT, setup_text), .help = "address that other members connect to"},
     {"--join", "HOST:PORT,...", "setup", COMMAND(TEXT, setup_text), .separator = ",",
         .help = "members to try besides those in the invitation"},
-    {"--address", "IP", "run setup", COMMAND(LIST, addresses), .help = "an address that follows the application",
+    {"--address", "IP", "run setup address", COMMAND(LIST, addresses), .help = "an address that follows the application",
         .more = "It is a free IPv4 or IPv6 address of the machines' network. [The holder has it](production.md#one-address) while "
                 "the program runs."},
     {"--probe", "HOST:PORT", "serve run setup", COMMAND(TEXT, probe), .variable = "DUST_PROBE",

@@ -13,6 +13,7 @@
 
 #include "tools/common/complain.h"
 #include "vfs/util/byte_lock.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
@@ -28,17 +29,26 @@
 /* In the lock's file. */
 enum { LENDER_BYTE, SERVICE_BYTE };
 
+/* What a keeper says, in one byte. */
+enum { SAYS_IS_KEEPER = 'k', SAYS_ADDRESS_IS_GONE = 'g' };
+
+static_assert(sizeof(struct address_terms) < sizeof(struct loan_news), "a keeper tells them apart by their size");
+
 struct borrower {
     int socket;
-    bool has_token;
+    bool has_token, is_keeper;
     struct loan_news told;
+    struct address_terms told_terms;
+    uint64_t lease_end_ms; /* the last that this keeper was told */
 };
 
 static struct {
     int listener, lock;
     struct borrower borrowers[BORROWERS_MAX];
     unsigned n;
-    bool cannot_accept; /* as without a free descriptor. The listener then stays readable */
+    struct address_terms terms;
+    uint64_t abandoned_until_ms; /* the end of the leases of keepers that have gone without a word */
+    bool cannot_accept;          /* as without a free descriptor. The listener then stays readable */
 } lender = {.listener = -1, .lock = -1};
 
 /* Calls bind or connect with the address of the lender's socket. Returns 0 or -1, as `call` does. */
@@ -133,18 +143,33 @@ int lending_open(const char *first, bool is_service)
 
 static void remove_borrower(struct borrower *b)
 {
+    if (b->lease_end_ms > lender.abandoned_until_ms) {
+        lender.abandoned_until_ms = b->lease_end_ms;
+    }
     close(b->socket);
     *b = lender.borrowers[--lender.n];
 }
 
-/* Removes the borrowers that have hung up. */
+/* Reads what keepers say, and removes the borrowers that have hung up. */
 static void hear_borrowers(void)
 {
     for (unsigned i = lender.n; i-- > 0;) {
-        ssize_t n = recv(lender.borrowers[i].socket, &(char){0}, 1, 0);
+        struct borrower *b = &lender.borrowers[i];
+        char word = 0;
+        ssize_t n = recv(b->socket, &word, 1, 0);
 
-        if (n == 0 || (n < 0 && errno != EAGAIN)) {
-            remove_borrower(&lender.borrowers[i]);
+        /* A peer that has left messages unread causes this error once, ahead of its last word. */
+        if (n < 0 && errno == ECONNRESET) {
+            n = recv(b->socket, &word, 1, 0);
+        }
+        if (word == SAYS_IS_KEEPER) {
+            b->is_keeper = true;
+            b->has_token = false;
+        } else if (word == SAYS_ADDRESS_IS_GONE) {
+            b->lease_end_ms = 0;
+            remove_borrower(b);
+        } else if (n == 0 || (n < 0 && errno != EAGAIN)) {
+            remove_borrower(b);
         }
     }
 }
@@ -168,13 +193,41 @@ void lending_tell(struct loan_news news)
     hear_borrowers();
     accept_borrowers();
     for (struct borrower *b = lender.borrowers; b < lender.borrowers + lender.n; b++) {
-        bool is_new = memcmp(&b->told, &news, sizeof news) != 0;
+        bool is_new = !b->is_keeper && memcmp(&b->told, &news, sizeof news) != 0;
 
         if (is_new && send(b->socket, &news, sizeof news, MSG_NOSIGNAL) == sizeof news) {
             b->told = news;
             b->has_token = b->has_token || news.token != 0;
         }
     }
+}
+
+void lending_lend_address(struct address_terms terms)
+{
+    lender.terms = terms;
+    accept_borrowers();
+    hear_borrowers();
+    for (struct borrower *b = lender.borrowers; b < lender.borrowers + lender.n; b++) {
+        bool is_new = b->is_keeper && memcmp(&b->told_terms, &terms, sizeof terms) != 0;
+
+        if (is_new && send(b->socket, &terms, sizeof terms, MSG_NOSIGNAL) == sizeof terms) {
+            b->told_terms = terms;
+            b->lease_end_ms = terms.lease_end_ms != 0 ? terms.lease_end_ms : b->lease_end_ms;
+        }
+    }
+}
+
+bool lending_has_lent_address(void)
+{
+    uint64_t now = clock_boot_ms();
+
+    lending_lend_address(lender.terms); /* a keeper's queue may have been full */
+    for (unsigned i = 0; i < lender.n; i++) {
+        if (now < lender.borrowers[i].lease_end_ms) {
+            return true;
+        }
+    }
+    return now < lender.abandoned_until_ms;
 }
 
 int lending_listener(void)
@@ -242,4 +295,49 @@ enum loan_event lending_receive(int socket, int timeout_ms, struct loan_news *ou
         return LOAN_QUIET;
     }
     return recv(socket, out, sizeof *out, 0) == sizeof *out ? LOAN_NEWS : LOAN_LENDER_GONE;
+}
+
+/* ---- the keeper ---- */
+
+static bool say(int socket, char word)
+{
+    return send(socket, &word, 1, MSG_NOSIGNAL) == 1;
+}
+
+int lending_connect_keeper(const char *first)
+{
+    int file = open(DATA_FILE(first, SOCKET_NAME), O_PATH | O_NOFOLLOW | O_CLOEXEC);
+    int fd = file >= 0 ? socket(AF_UNIX, SOCK_SEQPACKET | SOCK_NONBLOCK | SOCK_CLOEXEC, 0) : -1;
+    struct sockaddr_un address = {.sun_family = AF_UNIX};
+
+    fd_link(file, address.sun_path);
+    if (fd >= 0 && (connect_to(fd, (struct sockaddr *)&address, sizeof address) != 0 || !say(fd, SAYS_IS_KEEPER))) {
+        fd_release(&fd);
+    }
+    fd_close(file);
+    return fd;
+}
+
+enum loan_event lending_receive_terms(int socket, int timeout_ms, struct address_terms *out)
+{
+    enum loan_event event = LOAN_QUIET;
+
+    poll(&(struct pollfd){.fd = socket, .events = POLLIN}, 1, timeout_ms);
+    for (;;) {
+        struct address_terms terms;
+        ssize_t n = recv(socket, &terms, sizeof terms, MSG_TRUNC);
+
+        if (n <= 0) {
+            return n < 0 && errno == EAGAIN ? event : LOAN_LENDER_GONE;
+        }
+        if (n == sizeof terms) {
+            *out = terms;
+            event = LOAN_NEWS;
+        }
+    }
+}
+
+void lending_return_address(int socket)
+{
+    say(socket, SAYS_ADDRESS_IS_GONE);
 }

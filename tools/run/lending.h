@@ -4,6 +4,9 @@
  *
  *   waiting ──the files are ready on this machine──▶ granted ──the program is stopping──▶ recalled ──it hangs up──▶ gone
  *
+ * `dust address` is a borrower of another kind, a keeper. It gets no token, but the terms on which the machine may have the
+ * application's addresses (address_loan.h). It hangs up when it has removed them, and so never acts on older terms.
+ *
  * Invariants
  *   - A token is lent only between the settling of the files and their last cut, so that cut has the command's files too.
  *   - One process at a time has the socket. It holds a lock on a file beside it.
@@ -12,6 +15,7 @@
  *   - `dust run` dies: the borrower sees the socket close, and kills its command.
  *   - A borrower does not end in time: `dust run` goes on, and the token fences the command's commits.
  *   - A borrower dies: its launcher kills the command.
+ *   - A keeper dies or does not answer: the addresses count as lent until the end of the lease that it was last told.
  *
  * One thread. */
 #ifndef DUST_TOOLS_RUN_LENDING_H
@@ -27,6 +31,12 @@ struct loan_news {
     uint64_t holder; /* another member that holds the lock, or 0 */
     uint64_t is_recalled;
     uint64_t is_paused; /* a single command may start, but no worker */
+};
+
+/* By clock_boot_ms(). All zeros recall the addresses. A keeper tells this message from the one above by its size. */
+struct address_terms {
+    uint64_t stop_ms;      /* the keeper removes the addresses then */
+    uint64_t lease_end_ms; /* the kernel must have done so by then */
 };
 
 /* ---- the lender ---- */
@@ -47,6 +57,12 @@ bool lending_has_borrowers(void);
 /* Hangs up on those. */
 void lending_end_loans(void);
 
+/* Accepts new borrowers, and tells the keepers of a change. */
+void lending_lend_address(struct address_terms terms);
+
+/* May a keeper still have the addresses, or add them? */
+bool lending_has_lent_address(void);
+
 /* The program is not to run again, so another process may become the lender. */
 void lending_close(void);
 
@@ -60,5 +76,16 @@ bool lending_has_lender(const char *first);
 
 enum loan_event { LOAN_QUIET, LOAN_NEWS, LOAN_LENDER_GONE };
 enum loan_event lending_receive(int socket, int timeout_ms, struct loan_news *out);
+
+/* ---- the keeper ---- */
+
+/* As lending_connect, but it follows no link to another socket, and does not block. */
+int lending_connect_keeper(const char *first);
+
+/* Reads all messages that have come, and gives the newest terms. */
+enum loan_event lending_receive_terms(int socket, int timeout_ms, struct address_terms *out);
+
+/* Says that the addresses are gone. The keeper then has to close the socket. */
+void lending_return_address(int socket);
 
 #endif

@@ -17,6 +17,7 @@
 #include "tools/dust/own_start.h"
 #include "tools/dust/service_manager.h"
 #include "tools/pause/lost_state.h"
+#include "tools/run/address_loan.h"
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/reload_watch.h"
@@ -73,7 +74,10 @@ int run_run(struct request *r)
 
     service_manager_begin();
     survive_early_hang_up();
-    rv = r->data != NULL ? lost_state_await_resume(r) : EXIT_OK;
+    rv = address_loan_init(r);
+    if (rv == EXIT_OK && r->data != NULL) {
+        rv = lost_state_await_resume(r);
+    }
     if (rv == EXIT_OK) {
         rv = launch_plan_make(&plan, r);
     }

@@ -25,6 +25,7 @@
 #include "tools/dust/service_manager.h"
 #include "tools/file_replication/kept_edits.h"
 #include "tools/file_replication/sync.h"
+#include "tools/run/address_loan.h"
 #include "tools/run/catch_up.h"
 #include "tools/run/data_directory.h"
 #include "tools/run/health_check.h"
@@ -373,6 +374,13 @@ static int await_lock(struct loop *l)
     return EXIT_OK;
 }
 
+/* Gives the lock up before the program has started. A former process may have left the addresses on this machine. */
+static void release_unused_lock(struct loop *l)
+{
+    address_loan_end(&l->claim);
+    claim_release(&l->claim);
+}
+
 /* Renews the lock and does the periodic work, while the program's start is being prepared. Returns false if the lock
  * was given up, or this process is to end. */
 static bool tick_with_lock(void *ctx)
@@ -380,7 +388,7 @@ static bool tick_with_lock(void *ctx)
     struct loop *l = ctx;
 
     if (claim_renew(&l->claim) != CLAIM_KEPT) {
-        claim_release(&l->claim);
+        release_unused_lock(l);
         l->claim.token = 0;
     }
     return tick_while_waiting(l) && l->claim.token != 0;
@@ -408,7 +416,7 @@ static void settle_files(struct loop *l)
         }
     }
     if (l->claim.token != 0 && sync_phase() == SYNC_FAILED) {
-        claim_release(&l->claim);
+        release_unused_lock(l);
         l->claim.token = 0;
     }
     pausing_settled(l->claim.token != 0 && sync_phase() != SYNC_SETTLING);
@@ -441,7 +449,7 @@ static int await_lock_and_names(struct loop *l)
          * steps clears the token if it loses the lock, and the wait then begins again. */
         catch_up_await(l->settings.plan, true, tick_with_lock, l);
         if (l->claim.token != 0 && !pausing_collect()) {
-            claim_release(&l->claim);
+            release_unused_lock(l);
             if (!l->claim.waits) {
                 return EXIT_FAILED;
             }
@@ -642,8 +650,13 @@ static void keep_lock(struct loop *l, struct run *run)
     enum claim_news news = run->is_lost ? CLAIM_LOST : claim_renew(&l->claim);
     uint64_t now = clock_boot_ms();
 
-    /* The launcher enforces the deadline, even if this process gets stuck. A lost lock's deadline is now. */
-    if (!run->is_lost) {
+    if (news == CLAIM_LOST) {
+        address_loan_recall();
+    }
+
+    /* The launcher enforces the deadline, even if this process gets stuck. A lost lock's deadline is now. The program does not
+     * go on after the loan of its addresses has lapsed. */
+    if (!run->is_lost && (news == CLAIM_LOST || address_loan_extend(&l->claim))) {
         struct deadline deadline =
             news == CLAIM_LOST ? (struct deadline){now, now + LOST_GRACE_MS} : claim_deadline(&l->claim);
 
@@ -920,6 +933,7 @@ static bool run_program(struct loop *l, struct program_end *end)
     while (!launcher_await_end(l->settings.launcher, lending_listener(), CLAIM_RENEW_MS, end)) {
         watch(l, &run);
     }
+    address_loan_recall();
     signals_ended(end->status);
 
     /* A call in the view may be waiting for a majority that has gone, or for the join. */
@@ -1084,7 +1098,8 @@ static bool run_unless_ending(struct loop *l, struct program_end *end)
 {
     bool may_launch = false;
 
-    if (is_paused(l) && !await_resume(l)) {
+    if ((is_paused(l) && !await_resume(l)) ||
+        (l->claim.token != 0 && !address_loan_begin(&l->claim, tick_while_waiting, l))) {
         *end = (struct program_end){.status = signals_stop_signal()};
         return !is_to_end(l);
     }
@@ -1105,6 +1120,7 @@ static void release_lock(struct loop *l)
 {
     bool is_restarting;
 
+    address_loan_end(&l->claim);
     signals_limit_next_step();
     is_restarting = l->claim.waits && service_manager_is_restarting();
     signals_limit_next_step();
@@ -1132,6 +1148,7 @@ static void release_after_run(struct loop *l, const struct program_end *end, boo
     /* A run leaves these states at the latest when the launcher reports that no process is left. */
     assert(l->report.state != PROGRAM_STARTING && l->report.state != PROGRAM_RUNNING &&
            l->report.state != PROGRAM_FAILING);
+    address_loan_recall();
     sync_release();
     l->has_reserved = false;
     if ((l->claim.token != 0 || leaves_reservation(l, runs_again)) && !keeps_lock) {

@@ -18,7 +18,7 @@
  * ends that wait, and so does the seventh second after the first.
  *
  * Invariants
- *   - The lock is released only when no process of the program is left.
+ *   - The lock is released only when no process of the program is left, and no address of --address (address_loan.h).
  *   - The member has been told that the program is starting before the lock is taken, so a probe never succeeds too early.
  *   - The others have been told for a moment that this member is leaving before it counts on them. So two never both leave on
  *     the strength of each other.

@@ -90,6 +90,18 @@ make_xxhash() {
     record_package "$out" libxxhash-dev xxhash
 }
 
+# Debian has no libmnl.a. Only the command uses it.
+make_libmnl() {
+    local out=$1 source=$1/libmnl
+    fetch_patched libmnl "$source"
+    touch "$source/config.h" # its only setting is which symbols a shared library exports
+    (cd "$source/src" && "${target_cc[@]}" "${library_flags[@]}" -fvisibility=hidden -I.. -I../include -c ./*.c &&
+        "$triplet-ar" rcs "$out/libmnl.a" ./*.o)
+    describe "$out" libmnl "$(source_version "$source")" "" "$out/libmnl.a"
+    record_package "$out" libmnl-dev libmnl
+    cp /usr/share/common-licenses/LGPL-2.1 "$out/licenses/LGPL-2.1.txt"
+}
+
 make_raft() {
     local out=$1
     "$triplet-objcopy" --redefine-sym stderr=copy_of_stderr --redefine-sym __progname=copy_of_progname \
@@ -111,4 +123,5 @@ make_libraries() {
     make_xxhash "$1"
     take_archive "$1" libsodium-dev libsodium libsodium.a libsodium
     make_raft "$1"
+    make_libmnl "$1"
 }
