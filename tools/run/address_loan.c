@@ -16,7 +16,8 @@ static struct {
     struct floating_ip ips[SELECTION_MAX];
     unsigned n;
     const char *directory;
-    uint64_t stop_ms; /* 0: nothing is lent */
+    uint64_t stop_ms;            /* 0: nothing is lent */
+    uint64_t inherited_until_ms; /* a former process's addresses may be there until then */
 } loan;
 
 int address_loan_init(const struct request *r)
@@ -79,6 +80,19 @@ bool address_loan_begin(struct lock_claim *claim, bool (*tick)(void *ctx), void 
     return true;
 }
 
+void address_loan_inherit(void)
+{
+    loan.inherited_until_ms = clock_ms() + EXPIRY_MS;
+}
+
+static bool is_any_present(void)
+{
+    if (loan.n == 0) {
+        return clock_ms() < loan.inherited_until_ms && floating_ip_any_is_held();
+    }
+    return find(FLOATING_HELD) != NULL;
+}
+
 void address_loan_recall(void)
 {
     loan.stop_ms = 0;
@@ -91,7 +105,7 @@ void address_loan_end(struct lock_claim *claim)
     const struct floating_ip *left = NULL;
 
     address_loan_recall();
-    while (lending_has_lent_address() || (clock_ms() < until_ms && find(FLOATING_HELD) != NULL)) {
+    while (lending_has_lent_address() || (clock_ms() < until_ms && is_any_present())) {
         if (claim->token != 0 && clock_boot_ms() < claim_deadline(claim).stop_ms) {
             claim_renew(claim);
         }

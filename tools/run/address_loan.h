@@ -10,7 +10,8 @@
  * Failure cases
  *   - `dust address` does not run: the program starts without the addresses, after a warning. They come when it does.
  *   - It is stopped or killed: the release waits until they have expired.
- *   - A former `dust run` has left them: the release waits for those of --address too.
+ *   - A former `dust run` has left them: the release waits for those of --address too. A process without that flag, such as
+ *     `dust exec`, waits for any such address, until those would have expired.
  *
  * For the main thread. */
 #ifndef DUST_TOOLS_RUN_ADDRESS_LOAN_H
@@ -28,6 +29,9 @@ bool address_loan_extend(const struct lock_claim *claim);
 /* Lends the addresses, and waits a limited time for them. `tick` is the caller's periodic work. Returns false if that does,
  * or if the lock is to be given up. */
 bool address_loan_begin(struct lock_claim *claim, bool (*tick)(void *ctx), void *ctx);
+
+/* This process is about to take over the lock of one that has died on this machine. */
+void address_loan_inherit(void);
 
 void address_loan_recall(void);
 

@@ -129,11 +129,35 @@ struct address_search {
     unsigned interface;
 };
 
+static bool is_kept_by_dust(const struct nlmsghdr *message)
+{
+    const struct ifaddrmsg *address = mnl_nlmsg_get_payload(message);
+    const struct ifa_cacheinfo *life = attribute(message, sizeof *address, IFA_CACHEINFO, sizeof *life);
+    bool is_alone = address->ifa_prefixlen == (address->ifa_family == AF_INET ? 32 : 128);
+
+    return is_alone && life != NULL && life->ifa_valid <= FLOATING_LIFETIME_MAX_S;
+}
+
+static int note_if_kept(const struct nlmsghdr *message, void *ctx)
+{
+    bool *is_found = ctx;
+
+    *is_found = *is_found || is_kept_by_dust(message);
+    return MNL_CB_OK;
+}
+
+bool floating_ip_any_is_held(void)
+{
+    bool is_found = false;
+
+    list(RTM_GETADDR, AF_UNSPEC, note_if_kept, &is_found);
+    return is_found;
+}
+
 static int consider_address(const struct nlmsghdr *message, void *ctx)
 {
     struct address_search *s = ctx;
     const struct ifaddrmsg *address = mnl_nlmsg_get_payload(message);
-    const struct ifa_cacheinfo *life = attribute(message, sizeof *address, IFA_CACHEINFO, sizeof *life);
     const void *bytes = attribute(message, sizeof *address, IFA_LOCAL, s->ip->size);
 
     if (bytes == NULL) {
@@ -142,7 +166,7 @@ static int consider_address(const struct nlmsghdr *message, void *ctx)
     if (address->ifa_family != s->ip->family || bytes == NULL || memcmp(bytes, s->ip->bytes, s->ip->size) != 0) {
         return MNL_CB_OK;
     }
-    if (address->ifa_prefixlen != s->ip->size * 8 || life == NULL || life->ifa_valid > FLOATING_LIFETIME_MAX_S) {
+    if (!is_kept_by_dust(message)) {
         s->presence = FLOATING_OWN;
     } else if (s->presence != FLOATING_OWN) {
         s->presence = FLOATING_HELD;

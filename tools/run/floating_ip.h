@@ -40,6 +40,9 @@ unsigned floating_ip_interface(const struct floating_ip *ip);
 /* `interface` may be NULL. It is set for FLOATING_HELD. */
 enum floating_presence floating_ip_presence(const struct floating_ip *ip, unsigned *interface);
 
+/* Has the machine any address that `dust address` keeps, for whichever application? */
+bool floating_ip_any_is_held(void);
+
 bool floating_ip_may_change(void);
 
 /* Adds or renews it. The caller has just seen that it is absent or held. False, with errno. */

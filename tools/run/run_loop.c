@@ -233,6 +233,7 @@ static int try_lock(struct loop *l, struct err *e)
     if (row != NULL && row->member == l->claim.seen.member && l->claim.former == 0 &&
         run_proof_has_ended(l->first, l->claim.name, row->token)) {
         l->claim.former = row->token;
+        address_loan_inherit();
     }
 
     /* Report first, so that the member knows of the program before it has the lock (see run_loop.h). */

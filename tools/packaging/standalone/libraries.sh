@@ -94,7 +94,7 @@ make_xxhash() {
 make_libmnl() {
     local out=$1 source=$1/libmnl
     fetch_patched libmnl "$source"
-    touch "$source/config.h" # its only setting is which symbols a shared library exports
+    echo '#define HAVE_VISIBILITY_HIDDEN 1' >"$source/config.h" # its only setting
     (cd "$source/src" && "${target_cc[@]}" "${library_flags[@]}" -fvisibility=hidden -I.. -I../include -c ./*.c &&
         "$triplet-ar" rcs "$out/libmnl.a" ./*.o)
     describe "$out" libmnl "$(source_version "$source")" "" "$out/libmnl.a"
