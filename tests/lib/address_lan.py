@@ -1,4 +1,5 @@
 """Machines with `dust run --address` and `dust address`, and a client: network namespaces on a bridge. Needs root."""
+# mypy: allow-untyped-calls
 import contextlib
 import ctypes
 import os

@@ -70,6 +70,6 @@ def test_states_the_glibc_that_it_needs(unpacked):
 def test_has_every_notice_that_the_summary_names(unpacked):
     summary = (unpacked / "licenses" / "README.txt").read_text()
     assert "@" not in summary
-    named = set(re.findall(r"[\w-]+\.txt", summary))
-    assert len(named) == 8
+    named = set(re.findall(r"[\w.-]+\.txt", summary))
+    assert len(named) == 10
     assert named == {path.name for path in (unpacked / "licenses").iterdir()} - {"README.txt"}
