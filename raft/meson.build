@@ -25,7 +25,9 @@ dustraft_sources = files(
   'identity/shape.c',
   'identity/shared_rights.c',
   'identity/root.c',
+  'identity/start_file.c',
   'identity/start_record.c',
+  'identity/start_values.c',
   'identity/starts.c',
   'identity/user_key.c',
 

@@ -58,45 +58,55 @@ static void add_report(struct rows *r, const struct member_report *report)
     }
 }
 
-static void add_starts(struct rows *r, const struct member_report *report)
+static void add_records(struct rows *r, const struct member_report *report, bool of_services)
 {
     struct start_record record;
 
     for (size_t offset = 0; start_records_next(&report->starts, &offset, &record);) {
-        struct cell *c = row_new(r);
+        struct cell *c;
 
+        if (start_kind_is_service(record.field[START_KIND]) != of_services) {
+            continue;
+        }
+        c = row_new(r);
         if (r->nomem) { /* the cells that stand in for a row are too few */
             return;
         }
         cell_int(&c[0], report->line.id);
         for (unsigned i = 0; i < START_FIELDS; i++) {
-            cell_text(r, &c[1 + i], record.field[i]);
+            cell_text(r, &c[1 + i], i == START_STATUS && record.field[i][0] == '\0' ? "{}" : record.field[i]);
         }
     }
 }
 
-static int fill(
-    struct hosted *h, void (*add)(struct rows *r, const struct member_report *report), struct rows *r, struct err *e)
+int reports_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
     struct member_report *reports;
     unsigned count;
     int rv = node_reports(h->node, &reports, &count, e);
 
+    (void)args;
     for (unsigned i = 0; i < count; i++) {
-        add(r, &reports[i]);
+        add_report(r, &reports[i]);
     }
     free(reports);
     return rv;
 }
 
-int reports_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
-{
-    (void)args;
-    return fill(h, add_report, r, e);
-}
-
+/* The services of all members come first. The doctor relies on that. */
 int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
+    struct member_report *reports;
+    unsigned count;
+    int rv = node_reports(h->node, &reports, &count, e);
+
     (void)args;
-    return fill(h, add_starts, r, e);
+    for (unsigned i = 0; i < count; i++) {
+        add_records(r, &reports[i], true);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        add_records(r, &reports[i], false);
+    }
+    free(reports);
+    return rv;
 }

@@ -7,6 +7,7 @@
 
 #include "raft/core/health_table.h"
 #include "raft/health/programs.h"
+#include "raft/identity/start_file.h"
 #include "raft/util/work.h"
 #include "vfs/util/data_dir.h"
 
@@ -18,12 +19,17 @@ struct start_row {
     struct start_records *records;
 };
 
+struct stored_records {
+    struct start_records services, auxiliary;
+};
+
 struct start_table {
     struct start_row rows[MAX_MEMBERS];
-    struct start_records stored;  /* as the files were last read */
-    struct start_records reading; /* written in the thread pool while `is_reading` */
-    struct start_records own;     /* `stored`, with the states of the programs */
-    bool is_reading;
+    struct stored_records stored;  /* as the files were last read */
+    struct stored_records reading; /* written in the thread pool while `is_reading` */
+    struct start_records own;      /* `stored`, with the states of the programs */
+    uint64_t services_hash;        /* of the services in `own` */
+    bool is_reading, has_just_read;
     uint64_t due_ms;
     struct work work;
 };
@@ -127,7 +133,8 @@ static void read_run(struct work *work)
 {
     struct node *n = work->data;
 
-    start_records_load(n->db->dir, &n->start_table->reading);
+    start_records_load(n->db->dir, &n->start_table->reading.services);
+    start_records_load_auxiliary(n->db->dir, &n->start_table->reading.auxiliary);
 }
 
 static void read_done(struct work *work)
@@ -135,8 +142,8 @@ static void read_done(struct work *work)
     struct start_table *t = ((struct node *)work->data)->start_table;
 
     t->is_reading = false;
-    t->stored.size = t->reading.size;
-    memcpy(t->stored.bytes, t->reading.bytes, t->reading.size);
+    t->has_just_read = true;
+    t->stored = t->reading;
 }
 
 /* Starts reading this member's records in the thread pool, once a second. */
@@ -151,7 +158,7 @@ static void read_if_due(struct node *n)
 
     /* A member that no command has ever started has no records, and opens nothing in its application to look for
      * them. */
-    if (t->stored.size != 0 || access(DATA_IN(n->db->dir, DATA_STARTED), F_OK) == 0) {
+    if (t->own.size != 0 || access(DATA_IN(n->db->dir, DATA_STARTED), F_OK) == 0) {
         t->work.data = n;
         t->is_reading = true;
         work_queue(&n->loop, &t->work, read_run, read_done);
@@ -162,12 +169,20 @@ void start_table_summarize(struct node *n, struct health_line *line)
 {
     struct start_table *t = n->start_table;
 
-    programs_describe_starts(n, &t->stored, &t->own);
+    programs_describe_starts(n, &t->stored.services, &t->own);
+
+    /* A program that changes its state changes its record too. What a reading brings is no reason for another, so
+     * values that change all the time are sent once a second. */
+    if (t->services_hash != hash_of(t->own.bytes, t->own.size) && !t->has_just_read) {
+        t->due_ms = 0;
+    }
+    t->services_hash = hash_of(t->own.bytes, t->own.size);
+    t->has_just_read = false;
+    start_records_add_auxiliary(&t->own, &t->stored.auxiliary);
     line->starts_hash = hash_of(t->own.bytes, t->own.size);
     line->lacks_starts = lacks_any(n);
     if (line->starts_hash != known_hash(n, n->self.id)) {
         start_table_put(n, n->self.id, t->own.bytes, t->own.size);
-        t->due_ms = 0;
     }
     read_if_due(n);
 }

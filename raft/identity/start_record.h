@@ -2,7 +2,11 @@
  * makes its commands from them. Other commands learn from them which directories are replicated (tools/file_replication/overlap.h).
  *
  * A record is one byte with the number of its fields, and then each field as text with a NUL. A later release may add fields.
- * Each has a file in the data directory, which its process keeps locked (tools/dust/own_start.h). Any thread. */
+ * Each has a file in the data directory, which its process keeps locked (start_file.h). Any thread.
+ *
+ * The records also carry status: a process publishes named values in the field `status` (start_values.h). What is no service
+ * does so in an auxiliary record, of a kind of its own. In a member's list those come last, after a zero byte. Version 0.8.0
+ * stops reading there, so its doctor does not take them for services. */
 #ifndef DUST_RAFT_IDENTITY_START_RECORD_H
 #define DUST_RAFT_IDENTITY_START_RECORD_H
 
@@ -45,13 +49,14 @@
     X(START_PORTS, ports)                                                                                              \
     X(START_FAILURES, failures)                                                                                        \
     X(START_PROBLEM, problem)                                                                                          \
-    X(START_BOOT, boot) /* of the unit, and not of a run */
+    X(START_BOOT, boot) /* of the unit, and not of a run */                                                            \
+    X(START_STATUS, status)
 
 #define START_FIELD_CONSTANT(constant, column) constant,
 enum start_field { START_FIELD_LIST(START_FIELD_CONSTANT) START_FIELDS };
 #define OLD_START_FIELDS (START_PROGRAM + 1) /* in version 0.5.0. The others then count as empty */
 
-/* The kinds. */
+/* The kinds of services. Any other kind is auxiliary. */
 #define START_SERVE "serve"
 #define START_RUN "run"         /* without --lock, --health and --restart */
 #define START_SERVICE "service" /* with one of the last two */
@@ -75,6 +80,7 @@ struct start_records {
     char bytes[START_RECORDS_BYTES];
 };
 
+bool start_kind_is_service(const char *kind);
 const char *start_field_name(enum start_field field);
 bool start_record_has(const struct start_record *record, enum start_field field, const char *text);
 
@@ -84,7 +90,7 @@ bool start_records_add(struct start_records *all, const struct start_record *rec
 /* Reads the record at *offset, and moves on. The bytes may be of any origin, and *out points into them. False: there is none. */
 bool start_records_next(const struct start_records *all, size_t *offset, struct start_record *out);
 
-/* Those in a data directory, each as START_ALIVE or START_STOPPED. What cannot be read is left out. It blocks. */
-void start_records_load(const char *dir, struct start_records *out);
+/* Appends the zero byte, and then the auxiliary records that fit. */
+void start_records_add_auxiliary(struct start_records *all, const struct start_records *auxiliary);
 
 #endif

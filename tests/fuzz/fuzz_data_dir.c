@@ -136,7 +136,10 @@ static void check_start_records(const uint8_t *data, size_t size)
     memcpy(all.bytes, data, all.size);
     for (; start_records_next(&all, &end, &record); start = end) {
         /* The fields that an older release lacks are written as empty texts, of one byte each. */
-        size_t n_missing = data[start] < START_FIELDS ? (size_t)(START_FIELDS - data[start]) : 0;
+        size_t n_missing;
+
+        start += data[start] == 0; /* auxiliary records follow a zero */
+        n_missing = data[start] < START_FIELDS ? (size_t)(START_FIELDS - data[start]) : 0;
 
         check(start < end && end <= all.size);
         again.size = 0;

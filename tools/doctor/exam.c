@@ -56,8 +56,9 @@ void exam_init(struct exam *x, const struct facts *facts, struct findings *out)
     *x = (struct exam){.facts = facts, .out = out, .db = shell_word(facts->path)};
     x->self = number(x, FACTS_STATUS, 0, "id");
     out->is_incomplete |= x->db == NULL;
-    while (text(x, FACTS_STARTS, x->n_starts, "kind") != NULL) {
-        x->n_starts++;
+    while (text(x, FACTS_STARTS, x->n_records, "kind") != NULL) {
+        x->n_starts += start_kind_is_service(started(x, x->n_records, START_KIND));
+        x->n_records++;
     }
     for (size_t row = 0; row < ROSTER_MAX && text(x, FACTS_MEMBERS, row, "id") != NULL; row++) {
         struct listed_member m = member_in_row(x, row);

@@ -7,6 +7,7 @@
 #include <string.h>
 
 #include "raft/identity/start_record.h"
+#include "raft/identity/start_values.h"
 #include "raft/net/roster.h"
 #include "tools/doctor/facts.h"
 #include "tools/doctor/finding_list.h"
@@ -27,7 +28,8 @@ struct exam {
     struct findings *out;
     char *db; /* the path, quoted for a shell */
     long long self;
-    size_t n_members, n_starts;
+    size_t n_members;
+    size_t n_starts, n_records; /* in FACTS_STARTS: the services, which come first, and all with the auxiliary ones */
     size_t member_rows[ROSTER_MAX]; /* in FACTS_MEMBERS, without the members that are gone and not missed */
     unsigned voters, voters_up;
 };
@@ -81,6 +83,9 @@ static inline const char *started(const struct exam *x, size_t row, enum start_f
 
     return value != NULL ? value : "";
 }
+
+/* A value that the process of a row of FACTS_STARTS has published, or "". It lasts until the end of the block. */
+#define PUBLISHED(x, row, name) start_value(started(x, row, START_STATUS), name, (char[1024]){0}, 1024)
 
 /* Returns whether a recorded command line has the flag. `flag` begins with a space, and may include its value. */
 static inline bool has_flag(const char *words, const char *flag)

@@ -7,6 +7,7 @@
 #include "raft/identity/database_name.h"
 #include "raft/identity/matches.h"
 #include "raft/identity/root.h"
+#include "raft/identity/start_file.h"
 #include "raft/identity/start_record.h"
 #include "tools/common/container_layer.h"
 #include "tools/common/dropped_copies.h"

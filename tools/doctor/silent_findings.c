@@ -4,6 +4,7 @@
 #include <stdio.h>
 #include <unistd.h>
 
+#include "raft/identity/start_file.h"
 #include "tools/doctor/member_findings.h"
 #include "tools/doctor/remedy.h"
 #include "vfs/disk/hostlock.h"

@@ -1,6 +1,5 @@
 #include "tools/dust/own_start.h"
 
-#include <fcntl.h>
 #include <glob.h>
 #include <pthread.h>
 #include <sodium.h>
@@ -8,10 +7,11 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <sys/file.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
+#include "raft/identity/start_file.h"
+#include "raft/identity/start_values.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
@@ -21,8 +21,6 @@
 #include "tools/dust/config_file.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
-#include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/wall_clock.h"
 
 #define KEY_LOOK_MS 2000U
@@ -38,25 +36,19 @@ static struct {
     char unit[NAME_MAX + 1], join_flags[CONFIG_BYTES_MAX];
     struct run_fields run;
     uint64_t began_ms, key_looked_ms;
-    int fd; /* of the stored record, or -1 */
-    bool is_open, is_outdated, had_record;
-} own = {.mutex = PTHREAD_MUTEX_INITIALIZER, .fd = -1};
+    char values[START_VALUES_SIZE];
+    struct start_file file;
+    bool is_open, had_record;
+} own = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
 /* It has a mutex of its own, because the other is held while the file is written. */
 static struct {
     pthread_mutex_t mutex;
     struct run_fields run;
+    char values[START_VALUES_SIZE];
 } noted = {.mutex = PTHREAD_MUTEX_INITIALIZER};
 
 /* ---- the file; all under the mutex ---- */
-
-static const char *path_of(const struct start_record *record, char out[DATA_PATH_SIZE])
-{
-    const char *name = record->field[START_NAME];
-
-    return data_file(out, DATA_PATH_SIZE, own.first, DATA_STARTED "-%s%s%s", record->field[START_KIND],
-        name[0] != '\0' ? "." : "", name);
-}
 
 static bool is_as_own(const struct start_record *record, enum start_field field)
 {
@@ -107,58 +99,31 @@ static bool claim_record(void)
         if (is_as_own(&record, START_KIND) && is_as_own(&record, START_NAME)) {
             is_free = take_over_record(&record);
         } else if (is_superseded(&record)) {
-            unlink(path_of(&record, (char[DATA_PATH_SIZE]){0}));
+            unlink(start_file_path(DATA_DIR(own.first), &record, (char[DATA_PATH_SIZE]){0}));
         }
     }
     return is_free;
 }
 
-/* Encodes the record, without the program's arguments if it is too long with them. */
-static bool encode(struct start_records *out)
-{
-    struct start_record shortened = own.record;
-
-    shortened.field[START_PROGRAM] = " -- PROGRAM";
-    out->size = 0;
-    return start_records_add(out, &own.record) || start_records_add(out, &shortened);
-}
-
-/* Writes the record under a temporary name, and renames it. After a failure the old file stays, and the next tick tries
- * again. */
-static void replace_file(void)
+/* Writes the record, without the program's arguments if it is too long with them. */
+static void write_record(void)
 {
     static struct start_records encoded;
-    const char *fresh = DATA_FILE(own.first, DATA_STARTED ".new");
-    int fd;
+    struct start_record record = own.record;
 
-    unlink(fresh);
-    fd = encode(&encoded) ? ownership_open(fresh, O_WRONLY | O_CREAT | O_EXCL | O_CLOEXEC) : -1;
-    if (fd < 0) {
-        return;
+    encoded.size = 0;
+    if (!start_records_add(&encoded, &record)) {
+        record.field[START_PROGRAM] = " -- PROGRAM";
     }
-
-    /* The lock shows that this process is alive, so the file must have it before it gets its name. */
-    if (!fd_write_all(fd, encoded.bytes, encoded.size, FD_POSITION) ||
-        fcntl(fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) != 0 ||
-        rename(fresh, path_of(&own.record, (char[DATA_PATH_SIZE]){0})) != 0) {
-        unlink(fresh);
-        close(fd);
-        return;
-    }
-    fd_close(own.fd);
-    own.fd = fd;
-    own.is_outdated = false;
+    (void)start_file_write(&own.file, DATA_DIR(own.first), &record);
 }
 
 static void look_at_key_file(void)
 {
-    char hint[KEY_HINT_TEXT];
     struct keys keys;
 
-    if (keys_read_again(own.request->keyfile, &keys, &(struct err){0}) == DUST_OK &&
-        strcmp(key_hint(&keys, 0, hint), own.given_key) != 0) {
-        memcpy(own.given_key, hint, sizeof hint);
-        own.is_outdated = true;
+    if (keys_read_again(own.request->keyfile, &keys, &(struct err){0}) == DUST_OK) {
+        key_hint(&keys, 0, own.given_key);
     }
     sodium_memzero(&keys, sizeof keys);
 }
@@ -176,11 +141,9 @@ static void look_at_join_list(void)
     }
     word = config_get(&config, "--join") != NULL ? shell_word(config_get(&config, "--join")) : NULL;
     if (word != NULL &&
-        snprintf(flags, sizeof flags, " --join %s%s", word, bootstrap != NULL ? bootstrap : "") < (int)sizeof flags &&
-        !start_record_has(&own.record, START_JOIN_FLAGS, flags)) {
+        snprintf(flags, sizeof flags, " --join %s%s", word, bootstrap != NULL ? bootstrap : "") < (int)sizeof flags) {
         memcpy(own.join_flags, flags, sizeof flags);
         own.record.field[START_JOIN_FLAGS] = own.join_flags;
-        own.is_outdated = true;
     }
     sqlite3_free(word);
     config_free(&config);
@@ -213,10 +176,7 @@ static void look_at_boot(void)
     } else if (had_drop_in || strncmp(own.unit, "dust-", strlen("dust-")) == 0) {
         boot = "disabled";
     }
-    if (!start_record_has(&own.record, START_BOOT, boot)) {
-        own.record.field[START_BOOT] = boot;
-        own.is_outdated = true;
-    }
+    own.record.field[START_BOOT] = boot;
 }
 
 static void look_at_files(void)
@@ -236,13 +196,11 @@ static void look_at_files(void)
     }
 }
 
-static void take_noted_run(void)
+static void take_noted(void)
 {
     pthread_mutex_lock(&noted.mutex);
-    if (memcmp(&own.run, &noted.run, sizeof own.run) != 0) {
-        own.run = noted.run;
-        own.is_outdated = true;
-    }
+    own.run = noted.run;
+    memcpy(own.values, noted.values, sizeof own.values);
     pthread_mutex_unlock(&noted.mutex);
 }
 
@@ -250,40 +208,25 @@ static void take_noted_run(void)
 static void store(bool hosts_member)
 {
     const char *rehearsal = own.rehearsal;
-    int lock_fd;
 
     /* A `dust run` without supervision is recorded only if it hosts the member. */
-    if (own.request == NULL || (own.fd < 0 && !hosts_member && start_record_has(&own.record, START_KIND, START_RUN))) {
+    if (own.request == NULL ||
+        (!own.file.is_open && !hosts_member && start_record_has(&own.record, START_KIND, START_RUN))) {
         return;
     }
-    if (rehearsal != NULL && !start_record_has(&own.record, START_REHEARSAL, rehearsal)) {
+    if (rehearsal != NULL) {
         own.record.field[START_REHEARSAL] = rehearsal;
-        own.is_outdated = true;
     }
     look_at_files();
-    take_noted_run();
-    if (!own.is_outdated) {
-        return;
+    take_noted();
+    if (own.file.is_open || claim_record()) {
+        write_record();
     }
-
-    /* Writers share the temporary name, so they take turns. One that finds the lock taken tries again at its next
-     * tick. */
-    lock_fd = ownership_open(DATA_FILE(own.first, DATA_STARTED), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
-    if (lock_fd < 0) {
-        return;
-    }
-    if (flock(lock_fd, LOCK_EX | LOCK_NB) == 0 && (own.fd >= 0 || claim_record())) {
-        replace_file();
-    }
-    flock(lock_fd, LOCK_UN); /* a child that was forked meanwhile has the descriptor too */
-    close(lock_fd);
 }
 
 static void forget(void)
 {
-    if (own.fd >= 0) {
-        unlink(path_of(&own.record, (char[DATA_PATH_SIZE]){0}));
-    }
+    start_file_remove(&own.file);
     own.request = NULL;
 }
 
@@ -293,7 +236,6 @@ static void set_member(const char *path)
         own.request = NULL;
     }
     own.waiting[0] = '\0';
-    own.is_outdated = true;
 }
 
 /* ---- the events ---- */
@@ -336,6 +278,7 @@ void own_start_describe(const struct plan *plan, struct run_description run)
         [START_CONFIG] = plan->request->config,
         [START_UNIT] = own.unit,
         [START_BOOT] = "",
+        [START_STATUS] = own.values,
         [START_TOKEN] = own.run.token,
         [START_STARTUP_MS] = own.run.startup_ms,
         [START_PORTS] = own.run.ports,
@@ -361,7 +304,6 @@ void own_start_waiting(const char *why)
     pthread_mutex_lock(&own.mutex);
     if (!own.is_open && own.first[0] != '\0') {
         snprintf(own.waiting, sizeof own.waiting, "%s", why);
-        own.is_outdated = true;
         store(true);
     }
     pthread_mutex_unlock(&own.mutex);
@@ -388,7 +330,7 @@ void own_start_stopping(void)
     pthread_mutex_lock(&own.mutex);
     if (own.request != NULL && is_short_run() && !own.had_record) {
         forget();
-    } else if (own.fd >= 0) {
+    } else if (own.file.is_open) {
         store(false);
     }
     pthread_mutex_unlock(&own.mutex);
@@ -397,6 +339,16 @@ void own_start_stopping(void)
 void own_start_rehearsed(bool has_passed)
 {
     own.rehearsal = has_passed ? REHEARSAL_PASSED : REHEARSAL_FAILED;
+}
+
+bool own_start_publish(const char *name, const char *value)
+{
+    bool fits;
+
+    pthread_mutex_lock(&noted.mutex);
+    fits = start_values_set(noted.values, name, value);
+    pthread_mutex_unlock(&noted.mutex);
+    return fits;
 }
 
 void own_start_note_run(const struct run_fields *run)

@@ -6,13 +6,11 @@
  * There is one file for `dust serve`, one for each lock or supervised program, and one for any other `dust run`.
  *
  * Invariants
- *   - A file is replaced whole, and never while another process has it locked. Writers take turns by a lock on DATA_STARTED.
  *   - A `dust run` without supervision is recorded only if it hosts the member, and a short one leaves nothing behind.
  *   - A program that is started with another lock, or without one, takes the place of its former record.
  *
  * Failure cases
- *   - The file cannot be written, or is another process's: each tick tries again.
- *   - A crash leaves it empty: it counts as missing.
+ *   - The file cannot be written, or is another process's: each tick tries again. raft/identity/start_file.h has the rest.
  *
  * Any thread, once the process has been described. Before that, the other functions do nothing. */
 #ifndef DUST_TOOLS_DUST_OWN_START_H
@@ -41,6 +39,10 @@ void own_start_stopping(void);
 
 /* The program has passed its check here, or has failed before it did. It does not wait for the disk. */
 void own_start_rehearsed(bool has_passed);
+
+/* Publishes a named value in the record's `status` (raft/identity/start_values.h), from the next tick on. NULL or "" withdraws
+ * it. It does not wait for the disk, and repeating a value costs no write. False: there is no room for it. */
+bool own_start_publish(const char *name, const char *value);
 
 /* The fields of the record that are about the program's last run. */
 struct run_fields {

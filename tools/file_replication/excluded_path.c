@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "raft/identity/start_file.h"
 #include "raft/identity/start_record.h"
 #include "tools/database_file/names.h"
 #include "tools/file_replication/paths.h"

@@ -5,6 +5,7 @@
 #include <stdio.h>
 #include <string.h>
 
+#include "raft/identity/start_file.h"
 #include "raft/identity/start_record.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
