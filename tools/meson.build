@@ -11,6 +11,8 @@ subdir('file_replication')
 subdir('backup')
 subdir('pause')
 subdir('run')
+subdir('alert')
+pause_sources += alert_sources
 subdir('setup')
 subdir('dust')
 if static

@@ -7,15 +7,32 @@
 #include <spawn.h>
 #include <stdio.h>
 #include <string.h>
+#include <strings.h>
+#include <sys/mman.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
 #include "tools/common/complain.h"
 #include "tools/common/processes.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/fd.h"
+#include "vfs/util/typed.h"
 
 #define LOOK_MS 20
 #define REAP_MS 1000U
+#define SHELL "/bin/sh"
+
+/* A file in memory needs no room on a disk, and no reader. Returns -1 and sets errno on failure. */
+static int open_input(const char *text)
+{
+    int fd = text != NULL ? memfd_create("input", MFD_CLOEXEC) : open("/dev/null", O_RDONLY | O_CLOEXEC);
+
+    if (fd >= 0 && text != NULL && !fd_write_all(fd, text, strlen(text), 0)) {
+        close(fd);
+        return -1;
+    }
+    return fd;
+}
 
 /* Starts the command, with its stdout and stderr on `output`. Returns 0 or an errno value. */
 static int spawn(const struct short_command *c, int output, pid_t *child)
@@ -23,15 +40,18 @@ static int spawn(const struct short_command *c, int output, pid_t *child)
     posix_spawn_file_actions_t actions;
     posix_spawnattr_t attributes;
     sigset_t none, all;
-    int error;
+    int error, input = open_input(c->input);
 
+    if (input < 0) {
+        return errno;
+    }
     sigemptyset(&none);
     sigfillset(&all);
     posix_spawn_file_actions_init(&actions);
     posix_spawnattr_init(&attributes);
+    posix_spawn_file_actions_adddup2(&actions, input, STDIN_FILENO);
     posix_spawn_file_actions_adddup2(&actions, output, STDOUT_FILENO);
     posix_spawn_file_actions_adddup2(&actions, output, STDERR_FILENO);
-    posix_spawn_file_actions_addopen(&actions, STDIN_FILENO, "/dev/null", O_RDONLY, 0);
 
     /* The command must not inherit dust's blocked signals. It gets its own process group, to be killed as a whole. */
     posix_spawnattr_setsigmask(&attributes, &none);
@@ -41,6 +61,7 @@ static int spawn(const struct short_command *c, int output, pid_t *child)
         posix_spawnp(child, c->argv[0], &actions, &attributes, (char *const *)c->argv, (char *const *)c->environment);
     posix_spawn_file_actions_destroy(&actions);
     posix_spawnattr_destroy(&attributes);
+    close(input);
     return error;
 }
 
@@ -48,7 +69,7 @@ static int spawn(const struct short_command *c, int output, pid_t *child)
 static bool read_output(const struct short_command *c, int fd)
 {
     size_t kept = strlen(c->output);
-    char bytes[4096];
+    char bytes[65536]; /* all that a pipe holds, because the last read has to empty it */
     ssize_t n = read(fd, bytes, sizeof bytes);
 
     snprintf(c->output + kept, c->output_size - kept, "%.*s", n > 0 ? (int)n : 0, bytes);
@@ -95,7 +116,7 @@ bool short_command_run(const struct short_command *c, char *why, size_t why_size
     char ending[ENDING_SIZE];
     int output[2], status = W_EXITCODE(EXIT_FAILED, 0), error, first_line;
     bool has_ended;
-    pid_t child;
+    pid_t child = 0;
 
     c->output[0] = '\0';
     if (pipe2(output, O_CLOEXEC) != 0) {
@@ -116,4 +137,54 @@ bool short_command_run(const struct short_command *c, char *why, size_t why_size
             first_line, c->output);
     }
     return has_ended && status == 0;
+}
+
+/* ---- the flag ---- */
+
+bool short_command_is_url(const char *text)
+{
+    return strncasecmp(text, "http://", strlen("http://")) == 0 ||
+           strncasecmp(text, "https://", strlen("https://")) == 0;
+}
+
+/* Returns whether the text looks like a URL without its scheme, such as localhost:8000. As a command it could never succeed. */
+static bool lacks_scheme(const char *text)
+{
+    size_t host = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-");
+
+    return strchr(text, ' ') == NULL && text[host] == ':';
+}
+
+int short_command_parse(
+    const char *flag, const char *example, const char *text, const char *argv[SHORT_COMMAND_WORDS + 1])
+{
+    static char *copy;
+    char *rest = NULL;
+    size_t n = 0;
+
+    if (typed_is_blank(text) || lacks_scheme(text)) {
+        return complain(EXIT_USAGE, "%s needs a command, or a URL such as %s", flag, example);
+    }
+    if (access(SHELL, X_OK) == 0) {
+        argv[0] = SHELL;
+        argv[1] = "-c";
+        argv[2] = text;
+        argv[3] = NULL;
+        return EXIT_OK;
+    }
+
+    /* A distroless image has no shell. Split the text into words, and refuse what only a shell could interpret. */
+    copy = strdup(text);
+    if (copy == NULL) {
+        return complain(EXIT_FAILED, "out of memory");
+    }
+    for (char *word; n < SHORT_COMMAND_WORDS && (word = strtok_r(n == 0 ? copy : NULL, " \t", &rest)) != NULL;) {
+        argv[n++] = word;
+    }
+    argv[n] = NULL;
+    if (strpbrk(text, "|&;<>()$`\\\"'") != NULL || n == SHORT_COMMAND_WORDS) {
+        return complain(
+            EXIT_USAGE, "%s: there is no " SHELL ", so give a URL, or a program with plain arguments", flag);
+    }
+    return EXIT_OK;
 }

@@ -1,6 +1,8 @@
 /* dust doctor, with the findings about the units of `dust setup`. Those are on this machine only, so no member knows them. */
+#include <stdlib.h>
 #include <string.h>
 
+#include "tools/alert/target.h"
 #include "tools/doctor/finding_list.h"
 #include "tools/dust/subcommands.h"
 #include "tools/setup/dialog.h"
@@ -31,6 +33,9 @@ int run_doctor_with_units(struct request *r)
 {
     struct findings found = {.n = 0};
 
+    if (r->alert != NULL && getenv(ALERT_TEST_VARIABLE) != NULL) {
+        return alert_send_test(r->alert, alert_application(r));
+    }
     units_visit_set_up(check_drop_in, &found);
     return run_doctor(r, found);
 }

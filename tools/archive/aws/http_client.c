@@ -184,6 +184,21 @@ static int no_answer(const struct upload *u, CURLcode result, struct err *e)
             : "");
 }
 
+static bool list_headers(struct upload *u)
+{
+    bool ok;
+
+    u->headers = curl_slist_append(NULL, "Content-Type: application/json");
+
+    /* Without the empty one, libcurl waits for a "100 Continue" that many servers never send. */
+    ok = u->headers != NULL && curl_slist_append(u->headers, "Expect:") != NULL &&
+         curl_slist_append(u->headers, u->request->header) != NULL;
+    for (const char *const *line = u->request->more_headers; ok && line != NULL && *line != NULL; line++) {
+        ok = curl_slist_append(u->headers, *line) != NULL;
+    }
+    return ok;
+}
+
 /* Posts a JSON body to the client's URL, and turns the outcome into a result and a cause. */
 int http_client_send(struct http_client *c, const struct http_client_request *r, struct err *e)
 {
@@ -192,10 +207,7 @@ int http_client_send(struct http_client *c, const struct http_client_request *r,
     CURLcode result;
 
     *r->cause = CAUSE_OTHER;
-    u.headers = curl_slist_append(NULL, "Content-Type: application/json");
-    /* Without the empty one, libcurl waits for a "100 Continue" that many servers never send. */
-    if (u.headers == NULL || curl_slist_append(u.headers, "Expect:") == NULL ||
-        curl_slist_append(u.headers, r->header) == NULL) {
+    if (!list_headers(&u)) {
         curl_slist_free_all(u.headers);
         return err_set(e, DUST_AGAIN, "out of memory");
     }

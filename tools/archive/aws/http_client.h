@@ -1,4 +1,4 @@
-/* http_client - requests to a URL that a user has given: JSON for the webhook, and the GET of a health check.
+/* http_client - requests to a URL that a user has given: JSON for the webhook and for alerts, and the GET of a health check.
  *
  * Only http and https are spoken, the webhook's certificates are checked, and redirections are not followed. A user and a password in
  * the URL are sent as Basic authentication. They and the path may be secret, so no error repeats them. */
@@ -25,8 +25,9 @@ struct http_client_request {
     bool (*is_cancelled)(const void *user);
     const void *user;
 
-    const char *header; /* a line to add, without its end */
-    uint32_t *cause;    /* after a failure: the status, or else an `enum feed_cause` */
+    const char *header;              /* a line to add, without its end */
+    const char *const *more_headers; /* NULL, or further ones up to a NULL */
+    uint32_t *cause;                 /* after a failure: the status, or else an `enum feed_cause` */
 };
 
 /* It keeps its connection open, and is for one thread at a time. */

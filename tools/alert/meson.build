@@ -1,0 +1,2 @@
+# `dust doctor --alert`.
+alert_sources = files('target.c')
