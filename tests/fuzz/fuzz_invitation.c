@@ -34,8 +34,9 @@ static void check_flags(const struct config *flags)
     }
     for (const struct config_line *line = flags->lines; line < flags->lines + flags->n; line++) {
         check(line->name != NULL && invitation_carries(line->name, line->value));
-        if (strcmp(line->name, "--health") == 0) { /* anything but a URL would be run as a command */
-            check(strncmp(line->value, "http://", 7) == 0 || strncmp(line->value, "https://", 8) == 0);
+        if (strcmp(line->name, "--health") == 0 || strcmp(line->name, "--alert") == 0) {
+            /* Anything but a URL would be run as a command. */
+            check(strncasecmp(line->value, "http://", 7) == 0 || strncasecmp(line->value, "https://", 8) == 0);
         }
     }
 }

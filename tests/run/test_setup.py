@@ -279,3 +279,42 @@ def test_the_file_of_flags(site):
     (a.settings / "other.flags").write_text(flags)
     assert "--config NAME" in a.dust("status", code=2)
     assert a.address in a.dust("status", "--config", "shop")
+
+
+def test_an_invitation_carries_the_archive_and_the_target_of_the_alerts(site):
+    a, b, c = site
+    target = 'http://127.0.0.1:9/hook?secret="$`\\'
+    site.begin("--alert", target)
+    a.stop()
+    a.dust("key", "archive.key")
+    with open(a.settings / "shop.flags", "a") as flags:
+        flags.write(f"--archive file://{a.folder}/archive\n--archive-key {a.folder}/archive.key\n--keep 3d\n")
+    invitation = a.start().says("is complete").dust("invite")
+
+    said = b.join(invitation)
+    assert "--keep 3d" in said and "secret" not in said + (b.settings / "shop.flags").read_text()
+    for name in "shop.alert", "shop.archive-key":
+        assert (b.settings / name).stat().st_mode & 0o077 == 0
+    assert b.output_of("sh", "-c", '. etc/shop.alert; printf %s "$DUST_ALERT"') == target
+    b.dust("verify", f"file://{a.folder}/archive", "--archive-key", "etc/shop.archive-key")
+    assert "shop.archive-key stays" in b.dust("setup", "shop", "--undo", "--yes")
+    assert [path.name for path in b.settings.iterdir()] == ["shop.archive-key"]
+
+    # The key that stays may be the last copy, so another invitation must not replace it.
+    (b.settings / "shop.archive-key").unlink()
+    b.dust("key", "etc/shop.archive-key")
+    (b.data / "app.db").unlink(missing_ok=True)
+    assert "key of another archive" in b.join(invitation, code=1)
+
+    (c.folder / "invitation").write_text(forged(invitation, f"--archive file://{c.folder}/not-mounted\n"))
+    done = c.attempt(tool.DUST, *c.setup_words("--invitation", "invitation", "--print"))
+    assert "does not have" in done.stderr and "--archive" not in done.stdout
+    assert "does not accept" in c.join(forged(invitation, "--alert touch x\n"), code=1)
+
+
+def test_a_rehearsal_sends_a_test_alert_and_fails_if_that_is_not_delivered(site):
+    a, _, _ = site.form("--alert", f"cat >> {site[0].folder}/alerts/sent")
+    assert "test alert was not delivered" in a.dust("rehearse", "--yes", code=1)
+    (a.folder / "alerts").mkdir()
+    assert "test alert" in a.dust("rehearse", "--yes")
+    assert "shop" in (a.folder / "alerts/sent").read_text()

@@ -38,7 +38,7 @@ struct request {
     bool changes;
     uint64_t changes_keep;
     const char *webhook, *probe, *alert;
-    struct selection addresses;
+    struct selection addresses, may_differ;
     const char *after;
     struct selection tables;
     bool timeout_given;

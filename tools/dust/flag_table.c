@@ -138,6 +138,9 @@ static const struct flag own_flags[] = {
     {"--address", "IP", "run setup address", COMMAND(LIST, addresses), .help = "an address that follows the application",
         .more = "It is a free IPv4 or IPv6 address of the machines' network. [The holder has it](production.md#one-address) while "
                 "the program runs."},
+    {"--may-differ", "NAME", "run setup", COMMAND(LIST, may_differ), .help = "a file or variable that differs between the machines",
+        .more = "The doctor does not [compare it](setup.md#machines-that-differ). A file is named as in the doctor's warning, or "
+                "by a pattern."},
     {"--probe", "HOST:PORT", "serve run setup", COMMAND(TEXT, probe), .variable = "DUST_PROBE",
         .help = "answer a load balancer's probes, and serve metrics",
         .more = "[It serves](production.md#in-a-cloud) no data, and needs no login."},

@@ -27,9 +27,9 @@ void run_record_begin(struct run_record *r, pid_t program, uint64_t token, uint6
     own_start_note_run(&r->fields);
 }
 
-/* Records the ports on which the program listens, less often as it gets older. The program counts as up since it opened
- * its last port. */
-static void look_for_ports(struct run_record *r, uint64_t age_ms)
+/* Records the ports on which the program listens, less often as it gets older. Without a check, the program counts as up since
+ * it opened its last port. */
+static void look_for_ports(struct run_record *r, uint64_t age_ms, bool has_check)
 {
     if (age_ms > LOOK_FOR_MS || clock_ms() < r->next_look_ms) {
         return;
@@ -37,7 +37,9 @@ static void look_for_ports(struct run_record *r, uint64_t age_ms)
     ports_update(&r->ports, r->program);
     if (ports_find_missing(r->ports.text, r->fields.ports) != 0) {
         memcpy(r->fields.ports, r->ports.text, sizeof r->fields.ports);
-        set_startup_time(r);
+        if (!has_check) {
+            set_startup_time(r);
+        }
     }
     r->next_look_ms = clock_ms() + age_ms / LOOK_SHARE;
 }
@@ -52,9 +54,7 @@ void run_record_tick_running(struct run_record *r, const struct supervision *s, 
     if (is_running && r->fields.startup_ms[0] == '\0') {
         set_startup_time(r);
     }
-    if (!s->has_check) {
-        look_for_ports(r, age_ms);
-    }
+    look_for_ports(r, age_ms, s->has_check);
 
     /* A run that has clearly outlasted the failed one ends the series of failures. */
     if (s->short_runs == 0 || (is_running && age_ms >= RECOVERED_MS && age_ms >= 2 * r->failed_run_ms)) {

@@ -35,7 +35,7 @@ static void unset_own_variables(void)
 }
 
 /* Turns the forked process into the command, which runs as `user` with its stdout on `output`. */
-static _Noreturn void become_child(uid_t user, const char *const *words, int output, pid_t parent)
+static _Noreturn void become_child(uid_t user, const char *variable, const char *const *words, int output, pid_t parent)
 {
     int input = open("/dev/null", O_RDONLY | O_CLOEXEC);
     sigset_t none;
@@ -43,6 +43,9 @@ static _Noreturn void become_child(uid_t user, const char *const *words, int out
     sigemptyset(&none);
     sigprocmask(SIG_SETMASK, &none, NULL);
     unset_own_variables();
+    if (variable != NULL) {
+        putenv((char *)variable);
+    }
     if (input < 0 || dup2(input, STDIN_FILENO) < 0 || dup2(output, STDOUT_FILENO) < 0 || chdir("/") != 0) {
         _exit(complain(EXIT_FAILED, "cannot prepare to run %s: %s", words[0], strerror(errno)));
     }
@@ -70,7 +73,7 @@ static const char *read_to_end(int fd)
 }
 
 /* Runs a command as `user`, collects its standard output, and returns whether it has exited with 0. */
-bool child_run(uid_t user, const char *const *words, const char **output)
+bool child_run_with(uid_t user, const char *variable, const char *const *words, const char **output)
 {
     pid_t parent = getpid(), child = -1;
     int ends[2] = {-1, -1}, status = -1;
@@ -81,7 +84,7 @@ bool child_run(uid_t user, const char *const *words, const char **output)
         child = fork();
     }
     if (child == 0) {
-        become_child(user, words, ends[1], parent);
+        become_child(user, variable, words, ends[1], parent);
     }
     if (child < 0) {
         complain(EXIT_FAILED, "cannot start a process: %s", strerror(errno));
@@ -95,6 +98,11 @@ bool child_run(uid_t user, const char *const *words, const char **output)
         *output = text;
     }
     return child > 0 && waitpid(child, &status, 0) == child && status == 0;
+}
+
+bool child_run(uid_t user, const char *const *words, const char **output)
+{
+    return child_run_with(user, NULL, words, output);
 }
 
 const char *own_program(void)

@@ -13,6 +13,9 @@
  * command ends. The child gets no variable that would override the file of flags. */
 bool child_run(uid_t user, const char *const *words, const char **output);
 
+/* The same with one more variable, as NAME=VALUE. Unlike an argument, other users cannot see it. */
+bool child_run_with(uid_t user, const char *variable, const char *const *words, const char **output);
+
 /* The path of this program. */
 const char *own_program(void);
 

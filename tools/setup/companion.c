@@ -92,7 +92,7 @@ int companion_set_up(struct installation *in, const char *data)
     }
     rv = confirm(in->request, "Go on?");
     if (rv == EXIT_OK) {
-        rv = installation_write_unit(in, text);
+        rv = installation_write_file(in->unit_path, text);
     }
     if (rv == EXIT_OK) {
         rv = restart(&in->unit);

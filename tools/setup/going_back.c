@@ -11,6 +11,7 @@
 #include "tools/setup/child.h"
 #include "tools/setup/companion.h"
 #include "tools/setup/dialog.h"
+#include "tools/setup/side_units.h"
 
 /* Returns the one number that the query gives, or -1 after a failure. Another process asks, because the member may be
  * stopped, and would then run here until this command ends. */
@@ -82,6 +83,9 @@ static int begin(struct installation *in, bool asks)
     }
     if (asks && is_last) {
         print_line("This is the last member. The application goes back to plain SQLite here, with all its data.");
+        if (config_get(&in->flags, "--address") != NULL) {
+            print_line("No machine will have the address of --address. Send the clients to this machine's own.");
+        }
     } else if (asks) {
         print_line(
             "This machine leaves the cluster, and the application goes on without it. It is disabled here, because");
@@ -131,6 +135,9 @@ static int finish(struct installation *in)
     int rv = installation_delete_member(in);
 
     if (rv == EXIT_OK) {
+        rv = side_units_remove(in);
+    }
+    if (rv == EXIT_OK) {
         if (in->has_flags && in->unit.name != NULL) {
             companions_undo(installation_data(in), is_last);
         }
@@ -138,6 +145,9 @@ static int finish(struct installation *in)
     }
     if (rv != EXIT_OK) {
         return rv;
+    }
+    if (access(in->archive_key_path, F_OK) == 0) {
+        print_line("%s stays, because the archive cannot be restored without that key.", in->archive_key_path);
     }
     if (is_last && !in->only_votes && !unit_do(&in->unit, "start")) {
         rv = complain(

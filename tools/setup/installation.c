@@ -20,7 +20,9 @@
 #include "tools/common/text.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
+#include "tools/dust/pasted.h"
 #include "tools/dust/query.h"
+#include "tools/setup/alert_file.h"
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "vfs/format/lock_table.h"
@@ -56,7 +58,7 @@ static int replace_file(const char *path, const char *text, mode_t mode, uid_t o
     return is_written && folder_flush_parent(path, NULL) == DUST_OK ? EXIT_OK : EXIT_FAILED;
 }
 
-static int delete_file(const char *path)
+int installation_delete_file(const char *path)
 {
     if (unlink(path) != 0) {
         return errno == ENOENT ? EXIT_OK : complain(EXIT_FAILED, "cannot delete %s: %s", path, strerror(errno));
@@ -183,6 +185,11 @@ static int lock_directory(const char *directory)
     return EXIT_OK;
 }
 
+static const char *beside_flags(const struct installation *in, const char *suffix)
+{
+    return formatted("%.*s%s", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path, suffix);
+}
+
 /* Finds a set-up's unit and user, locks out another `dust setup`, and reads the step and the flags that an earlier run
  * has saved. */
 int installation_open(struct installation *in, const struct request *r, const char *name)
@@ -209,8 +216,9 @@ int installation_open(struct installation *in, const struct request *r, const ch
     }
     in->flags_path =
         formatted("%s/%s" CONFIG_SUFFIX, real_path(config_directory(directory), (char[REAL_PATH_SIZE]){0}), in->name);
-    in->key_path = formatted("%.*s.key", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path);
-    in->step_path = formatted("%.*s.step", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path);
+    in->key_path = beside_flags(in, ".key");
+    in->archive_key_path = beside_flags(in, ".archive-key");
+    in->step_path = beside_flags(in, ".step");
     read_step(in);
 
     /* Without a unit, the owner of the key file says which user an earlier run has chosen. */
@@ -225,7 +233,7 @@ int installation_open(struct installation *in, const struct request *r, const ch
         return complain(
             EXIT_FAILED, "%s has no --data, so it is not from `dust setup`. Choose another name", in->flags_path);
     }
-    return EXIT_OK;
+    return in->has_flags && !r->undo ? alert_file_read(alert_file_path(in->flags_path), &in->alert) : EXIT_OK;
 }
 
 /* ---- what it has ---- */
@@ -243,6 +251,14 @@ const char *installation_member(const struct installation *in)
 bool installation_has_member(const struct installation *in)
 {
     return in->has_flags && access(DATA_FILE(installation_member(in), DATA_MEMBER), F_OK) == 0;
+}
+
+const char *unquoted(const char *value)
+{
+    size_t n;
+    const char *start = pasted_trim(value, SYNTAX_PLAIN, &n);
+
+    return formatted("%.*s", (int)n, start);
 }
 
 /* A service does not have this process's variables, and its user may have another home. */
@@ -270,24 +286,35 @@ int installation_save_step(struct installation *in, enum step step)
     assert(!in->request->prints);
     in->step = step;
     if (step == STEP_NONE) {
-        return delete_file(in->step_path);
+        return installation_delete_file(in->step_path);
     }
     return replace_file(in->step_path, formatted("%s %s\n", step_names[step], in->ports), PUBLIC_MODE, geteuid());
 }
 
+static bool save_secret(const char *path, const char *text, uid_t owner)
+{
+    return text == NULL || replace_file(path, text, PRIVATE_MODE, owner) == EXIT_OK;
+}
+
 int installation_save_flags(struct installation *in)
 {
+    /* systemd reads this file as root, so the application must not be able to put other variables into it. */
+    uid_t alert_owner = in->unit.name != NULL ? geteuid() : in->user;
+    const char *alert = in->alert != NULL ? alert_file_text(in->alert) : NULL;
+
     assert(!in->request->prints);
-    if (in->keys != NULL && replace_file(in->key_path, in->keys, PRIVATE_MODE, in->user) != EXIT_OK) {
+    if (!save_secret(in->key_path, in->keys, in->user) ||
+        !save_secret(in->archive_key_path, in->archive_keys, in->user) ||
+        !save_secret(alert_file_path(in->flags_path), alert, alert_owner)) {
         return EXIT_FAILED;
     }
     in->has_flags = true;
     return write_flags(in->flags_path, &in->flags);
 }
 
-int installation_write_unit(const struct installation *in, const char *text)
+int installation_write_file(const char *path, const char *text)
 {
-    return replace_file(in->unit_path, text, PUBLIC_MODE, geteuid());
+    return replace_file(path, text, PUBLIC_MODE, geteuid());
 }
 
 /* The service's home is often the very directory that a restore replaces. Without this folder dust runs all the same. */
@@ -303,7 +330,7 @@ static void create_state_folder(const struct installation *in)
 
 int installation_save_unit(struct installation *in)
 {
-    int rv = installation_write_unit(in, installation_unit_text(in));
+    int rv = installation_write_file(in->unit_path, installation_unit_text(in));
 
     if (!in->only_votes) {
         create_state_folder(in);
@@ -326,17 +353,22 @@ int installation_delete_member(const struct installation *in)
 
 int installation_delete_files(struct installation *in)
 {
-    if (in->unit_path != NULL && (delete_file(in->unit_path) != EXIT_OK || !unit_reload_files(&in->unit))) {
+    if (in->unit_path != NULL &&
+        (installation_delete_file(in->unit_path) != EXIT_OK || !unit_reload_files(&in->unit))) {
         return EXIT_FAILED;
     }
     if (in->unit_path != NULL && !in->only_votes) {
         rmdir(formatted(UNIT_DIRECTORY "/%s.d", in->unit.name));
     }
-    if (delete_file(in->flags_path) != EXIT_OK) {
+    if (in->archive_keys != NULL && installation_delete_file(in->archive_key_path) != EXIT_OK) {
+        return EXIT_FAILED;
+    }
+    if (installation_delete_file(alert_file_path(in->flags_path)) != EXIT_OK ||
+        installation_delete_file(in->flags_path) != EXIT_OK) {
         return EXIT_FAILED;
     }
     in->has_flags = false;
-    return delete_file(in->key_path);
+    return installation_delete_file(in->key_path);
 }
 
 /* ---- the other members ---- */

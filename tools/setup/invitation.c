@@ -8,6 +8,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <strings.h>
 #include <termios.h>
 #include <unistd.h>
 
@@ -26,6 +27,12 @@
 
 /* ---- what travels ---- */
 
+static bool is_url(const char *text)
+{
+    return strncasecmp(text, "http://", strlen("http://")) == 0 ||
+           strncasecmp(text, "https://", strlen("https://")) == 0;
+}
+
 /* Returns whether this is an HTTP URL of the machine itself. Anything but a port or a path after the host could make it
  * another machine's. */
 static bool is_loopback_url(const char *url)
@@ -33,7 +40,7 @@ static bool is_loopback_url(const char *url)
     static const char *const hosts[] = {"127.0.0.1", "localhost", "[::1]"};
     const char *host = strstr(url, "://");
 
-    if (strncmp(url, "http://", strlen("http://")) != 0 && strncmp(url, "https://", strlen("https://")) != 0) {
+    if (!is_url(url)) {
         return false;
     }
     host += strlen("://");
@@ -50,13 +57,40 @@ static bool is_loopback_url(const char *url)
     return false;
 }
 
+/* Any other address to listen on is one machine's own. */
+static bool listens_everywhere(const char *address)
+{
+    return strncmp(address, "0.0.0.0:", strlen("0.0.0.0:")) == 0 || strncmp(address, "[::]:", strlen("[::]:")) == 0;
+}
+
+bool invitation_is_for_archive(const char *name)
+{
+    static const char *const names[] = {
+        "--archive", INVITATION_ARCHIVE_KEY, "--keep", "--snapshot-every", "--archive-interval", "--restore-if-empty"};
+
+    return IS_AMONG(name, names);
+}
+
 bool invitation_carries(const char *name, const char *value)
 {
+    static const char *const switches[] = {"--builtin-sqlite", "--restore-if-empty"};
     static const char *const names[] = {INVITATION_KEY, "--join", "--lock", "--data", "--db", "--files",
-        "--files-exclude", "--files-max", "--builtin-sqlite", "--trap", "--transactions", "--health-timeout",
-        "--stop-timeout"};
+        "--files-exclude", "--files-max", "--trap", "--transactions", "--health-timeout", "--stop-timeout", "--address",
+        "--may-differ"};
 
-    return IS_AMONG(name, names) || (strcmp(name, "--health") == 0 && value != NULL && is_loopback_url(value));
+    if (value == NULL || IS_AMONG(name, switches)) {
+        return IS_AMONG(name, switches);
+    }
+    if (strcmp(name, "--health") == 0) {
+        return is_loopback_url(value);
+    }
+    if (strcmp(name, "--alert") == 0) {
+        return is_url(value);
+    }
+    if (strcmp(name, "--probe") == 0) {
+        return listens_everywhere(value);
+    }
+    return IS_AMONG(name, names) || invitation_is_for_archive(name);
 }
 
 /* ---- the format ---- */

@@ -3,8 +3,9 @@
  *     dust-invitation-1-   4 hexadecimal digits: the length of the rest   the rest, in base64 for URLs, without padding
  *
  * The rest is a text like a file of flags, and then the first 16 bytes of its BLAKE2b hash. The text has `--key` for each of the
- * cluster's keys, `--join`, and the flags that say what is replicated. A reader skips every character that the line cannot have,
- * and all before and after it. So a mail program may wrap, indent and quote it.
+ * cluster's keys, `--archive-secret` for each of the archive's, `--alert`, `--join`, and the flags that are the same on all
+ * machines. A reader skips every character that the line cannot have, and all before and after it.
+ * So a mail program may wrap, indent and quote it.
  *
  * Invariant: no flag that runs a command travels. A reader refuses one, whoever has made the invitation.
  *
@@ -18,9 +19,13 @@
 
 #define INVITATION_PREFIX "dust-invitation-"
 #define INVITATION_KEY "--key"
+#define INVITATION_ARCHIVE_KEY "--archive-secret"
 
 /* Does this flag travel? */
 bool invitation_carries(const char *name, const char *value);
+
+/* Is this one of the archive's flags that travel? */
+bool invitation_is_for_archive(const char *name);
 
 /* The line lasts until the command ends. NULL: the flags are too long. */
 const char *invitation_encode(const struct config *flags);

@@ -7,17 +7,27 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "tools/setup/alert_file.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/installation.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/subcommands.h"
 #include "vfs/util/data_dir.h"
 
+static void add_secrets(const struct keys *keys, const char *name, struct config *out)
+{
+    char digits[2 * KEY_BYTES + 1];
+
+    for (unsigned i = 0; i < keys->n; i++) {
+        sodium_bin2hex(digits, sizeof digits, keys->key[i].secret, KEY_BYTES);
+        config_add(out, name, formatted("dust-key-1:%s", digits));
+    }
+}
+
 /* Adds the keys that the member has stored to the invitation. The member's own keys are the cluster's, also while its
  * key file is behind or ahead in a rotation. */
 static int add_keys(const char *first, struct config *out)
 {
-    char digits[2 * KEY_BYTES + 1];
     struct keys keys;
     struct err e;
 
@@ -28,11 +38,36 @@ static int add_keys(const char *first, struct config *out)
         return complain(EXIT_FAILED,
             "this cluster has no key for other machines. Make one with `dust key`, and start with --keyfile");
     }
-    for (unsigned i = 0; i < keys.n; i++) {
-        sodium_bin2hex(digits, sizeof digits, keys.key[i].secret, KEY_BYTES);
-        config_add(out, INVITATION_KEY, formatted("dust-key-1:%s", digits));
-    }
+    add_secrets(&keys, INVITATION_KEY, out);
     return EXIT_OK;
+}
+
+/* Without its key, another machine could not go on with an encrypted archive. */
+static int add_archive_keys(const struct config *own, struct config *out)
+{
+    const char *path = config_get(own, "--archive-key");
+    struct keys keys;
+    struct err e;
+
+    if (path == NULL) {
+        return EXIT_OK;
+    }
+    if (keys_read(unquoted(path), &keys, &e) != DUST_OK) {
+        return complain(EXIT_FAILED, "the invitation has to carry the archive's key, but %s", e.text);
+    }
+    add_secrets(&keys, INVITATION_ARCHIVE_KEY, out);
+    return EXIT_OK;
+}
+
+static int add_alert(const char *flags_path, struct config *out)
+{
+    const char *target;
+    int rv = alert_file_read(alert_file_path(flags_path), &target);
+
+    if (target != NULL && !(invitation_carries("--alert", target) && config_add(out, "--alert", target))) {
+        log_warning("--alert is left out, because it is a command. Give it to `dust setup` on each machine");
+    }
+    return rv;
 }
 
 /* Copies the flags that may travel to the invitation, and warns of those that the operator has to repeat. */
@@ -55,8 +90,9 @@ static void add_flags(const struct config *own, struct config *out)
         log_warning(
             "--health is left out, because it is not a URL on loopback. Give it to `dust setup` on each machine");
     }
-    if (config_get(own, "--archive") != NULL) {
-        log_warning("--archive is left out. Add it, and its key, to the file of flags on each machine");
+    if (config_get(own, "--probe") != NULL && config_get(out, "--probe") == NULL) {
+        log_warning(
+            "--probe is left out, because its address is this machine's. Give it to `dust setup` on each machine");
     }
 }
 
@@ -80,6 +116,12 @@ int run_invite(struct request *r)
     if (rv == EXIT_OK) {
         rv = add_keys(first_database_named(data, first), &flags);
     }
+    if (rv == EXIT_OK) {
+        rv = add_archive_keys(&own, &flags);
+    }
+    if (rv == EXIT_OK) {
+        rv = add_alert(r->config_path, &flags);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -88,9 +130,11 @@ int run_invite(struct request *r)
     if (line == NULL) {
         return complain(EXIT_FAILED, "the flags in %s are too long for an invitation. Shorten them", r->config_path);
     }
-    log_notice("this line has the cluster key: whoever has it can read and change all the data. Send it over a secure "
-               "channel. On each other machine, install the application without its data, and run `sudo dust setup "
-               "UNIT --invitation -`");
+    log_notice(
+        "this line has the cluster key%s: whoever has it can read and change all the data. Send it over a secure "
+        "channel. On each other machine, install the application without its data, and run `sudo dust setup "
+        "UNIT --invitation -`",
+        config_get(&flags, INVITATION_ARCHIVE_KEY) != NULL ? " and the archive's" : "");
     puts(line);
     return EXIT_OK;
 }

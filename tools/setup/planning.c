@@ -6,18 +6,22 @@
 
 #include "raft/identity/key.h"
 #include "raft/util/address_input.h"
+#include "tools/alert/target.h"
 #include "tools/common/complain.h"
 #include "tools/common/text.h"
 #include "tools/dust/flag_table.h"
 #include "tools/dust/flags.h"
 #include "tools/file_replication/settings.h"
+#include "tools/run/address.h"
 #include "tools/run/health_check.h"
 #include "tools/setup/addresses.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/inspection.h"
 #include "tools/setup/invitation.h"
+#include "tools/setup/side_units.h"
 #include "tools/setup/unit_commands.h"
 #include "vfs/util/quantity.h"
+#include "vfs/util/url.h"
 
 #define HEADING "# The flags of `dust run`, one on each line. They apply from the next start."
 #define STOP_TIMEOUT_MAX_MS 86400000U
@@ -45,19 +49,57 @@ static bool add_once(struct config *flags, const char *name, const char *value)
 
 static bool is_list(const char *name)
 {
-    return strcmp(name, "--files") == 0 || strcmp(name, "--files-exclude") == 0 || strcmp(name, "--db") == 0;
+    return is_among(name, "--files --files-exclude --db --address --archive --may-differ");
+}
+
+/* The addresses on the command line replace those of the file, because a wrong one could not be corrected otherwise. */
+static bool take_given_addresses(struct installation *in)
+{
+    const struct selection *given = &in->request->addresses;
+    bool is_taken = given->n == 0 || config_set(&in->flags, "--address", given->items[0]);
+
+    for (unsigned i = 1; i < given->n && is_taken; i++) {
+        is_taken = add_once(&in->flags, "--address", given->items[i]);
+    }
+    return is_taken;
+}
+
+/* Refuses an address that this machine could not have. In a new cluster no host may have it yet. */
+static int check_addresses(const struct installation *in, bool is_new_cluster)
+{
+    for (const struct config_line *line = in->flags.lines; line < in->flags.lines + in->flags.n; line++) {
+        if (in->only_votes || line->name == NULL || line->value == NULL || strcmp(line->name, "--address") != 0) {
+            continue;
+        }
+        if (address_check(unquoted(line->value)) != EXIT_OK) {
+            return EXIT_USAGE;
+        }
+        if (is_new_cluster && address_is_answered_elsewhere(unquoted(line->value))) {
+            return complain(EXIT_FAILED, "another host has the address %s. Give --address a free one", line->value);
+        }
+    }
+    return EXIT_OK;
+}
+
+static int take_alert(struct installation *in)
+{
+    if (in->request->alert != NULL) {
+        in->alert = in->request->alert;
+    }
+    return in->alert != NULL ? alert_check_target(in->alert) : EXIT_OK;
 }
 
 /* Copies the flags of the command line into those of the file, and checks them. The command line outranks the
  * invitation and the file. */
 static int take_given_flags(struct installation *in)
 {
-    static const char *const names[] = {"--bind", "--advertise", "--health", "--health-timeout", "--stop-timeout"};
+    static const char *const names[] = {
+        "--bind", "--advertise", "--health", "--health-timeout", "--stop-timeout", "--probe"};
     const struct request *r = in->request;
     const char *data = flags_given(r, "--data");
-    bool is_taken = true;
+    bool is_taken = take_given_addresses(in);
 
-    if (data != NULL) {
+    if (is_taken && data != NULL) {
         is_taken = absolute(data) != NULL && config_set(&in->flags, "--data", absolute(data));
     }
     for (size_t i = 0; i < sizeof names / sizeof names[0] && is_taken; i++) {
@@ -68,6 +110,9 @@ static int take_given_flags(struct installation *in)
     }
     for (unsigned i = 0; i < r->files_exclude.n && is_taken; i++) {
         is_taken = add_once(&in->flags, "--files-exclude", r->files_exclude.items[i]);
+    }
+    for (unsigned i = 0; i < r->may_differ.n && is_taken; i++) {
+        is_taken = add_once(&in->flags, "--may-differ", r->may_differ.items[i]);
     }
     if (is_taken && r->builtin_sqlite) {
         is_taken = config_set(&in->flags, "--builtin-sqlite", NULL);
@@ -80,17 +125,53 @@ static int take_given_flags(struct installation *in)
         return complain(EXIT_USAGE, "--health-timeout has no effect without --health. Add --health CHECK");
     }
 
+    if (take_alert(in) != EXIT_OK) {
+        return EXIT_USAGE;
+    }
+
     /* This only validates the check, so that a bad one is refused before the service is touched. */
     return health_check_configure(config_get(&in->flags, "--health"), FAILING_MS);
+}
+
+/* Decides whether this machine takes the invitation's archive. One in its own file of flags stays. A directory that it
+ * lacks is not shared, and would become a second archive that only this machine has. */
+static bool takes_archive(const struct installation *in, const struct config *invitation)
+{
+    char path[PATH_MAX];
+
+    if (config_get(&in->flags, "--archive") != NULL) {
+        return false;
+    }
+    for (const struct config_line *line = invitation->lines; line < invitation->lines + invitation->n; line++) {
+        if (strcmp(line->name, "--archive") == 0 && url_local_path(unquoted(line->value), path, sizeof path) &&
+            access(path, F_OK) != 0) {
+            log_warning("the archive is left out, because this machine does not have %s. Mount it, and then add the "
+                        "archive's flags to %s",
+                path, in->flags_path);
+            return false;
+        }
+    }
+    return true;
 }
 
 /* Merges the invitation into the flags. Keys, lists and members add up; for any other flag, an existing file keeps its
  * value. */
 static void take_invitation(struct installation *in, const struct config *invitation)
 {
+    bool has_archive = takes_archive(in, invitation);
+
     for (const struct config_line *line = invitation->lines; line < invitation->lines + invitation->n; line++) {
+        /* A load balancer must not take a machine that only votes for the one that runs the application. */
+        if ((invitation_is_for_archive(line->name) && !has_archive) ||
+            (in->only_votes && strcmp(line->name, "--probe") == 0)) {
+            continue;
+        }
         if (strcmp(line->name, INVITATION_KEY) == 0) {
             in->keys = formatted("%s%s\n", in->keys, line->value);
+        } else if (strcmp(line->name, INVITATION_ARCHIVE_KEY) == 0) {
+            in->archive_keys = formatted("%s%s\n", in->archive_keys, line->value);
+        } else if (strcmp(line->name, "--alert") == 0) {
+            in->alert = in->alert != NULL ? in->alert : line->value;
         } else if (is_list(line->name)) {
             add_once(&in->flags, line->name, line->value);
         } else if (strcmp(line->name, "--join") == 0 && in->has_flags && config_get(&in->flags, "--join") != NULL) {
@@ -112,6 +193,9 @@ static void add_own_flags(struct installation *in)
     }
     if (in->keys != NULL) {
         config_set(&in->flags, "--keyfile", in->key_path);
+    }
+    if (in->archive_keys != NULL) {
+        config_set(&in->flags, "--archive-key", in->archive_key_path);
     }
 
     /* Without this flag, --join refuses a directory with data, so a restored or recovered one could not start. */
@@ -179,6 +263,7 @@ static int show_and_ask(const struct installation *in, const char *plan)
         print_line("%s will have:", in->unit_path);
         print_indented(installation_unit_text(in));
     }
+    side_units_print(in);
     if (others[0] != '\0') {
         print_line(
             "These commands of the unit run outside dust, also on the machines that wait. If one uses the data or");
@@ -240,6 +325,9 @@ int plan_first_machine(struct installation *in)
     if (rv == EXIT_OK) {
         rv = choose_address(in, NULL);
     }
+    if (rv == EXIT_OK) {
+        rv = check_addresses(in, true);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -278,6 +366,25 @@ static int choose_members(struct installation *in)
     return config_set(&in->flags, "--join", members) ? EXIT_OK : complain(EXIT_USAGE, "--join has a line break");
 }
 
+/* An undo leaves the key of an archive behind, which may be its last copy. So that file is never replaced. */
+static int check_archive_key_is_new(struct installation *in)
+{
+    struct keys present, invited;
+
+    if (in->archive_keys == NULL || access(in->archive_key_path, F_OK) != 0) {
+        return EXIT_OK;
+    }
+    if (keys_read(in->archive_key_path, &present, NULL) != DUST_OK ||
+        keys_parse(in->archive_keys, strlen(in->archive_keys), "the invitation", &invited, NULL) != DUST_OK ||
+        !keys_equal(&present, &invited)) {
+        return complain(EXIT_FAILED, "%s has the key of another archive. Move it to a safe place, and run this again",
+            in->archive_key_path);
+    }
+    in->archive_keys = NULL;
+    config_set(&in->flags, "--archive-key", in->archive_key_path);
+    return EXIT_OK;
+}
+
 /* Plans this machine's join: merges the invitation and the command line into its flags, checks the machine, and asks
  * the operator. */
 int plan_joining_machine(struct installation *in, const struct config *invitation)
@@ -301,6 +408,12 @@ int plan_joining_machine(struct installation *in, const struct config *invitatio
     if (rv == EXIT_OK) {
         rv = choose_members(in);
     }
+    if (rv == EXIT_OK) {
+        rv = check_addresses(in, false);
+    }
+    if (rv == EXIT_OK) {
+        rv = check_archive_key_is_new(in);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }
@@ -317,6 +430,9 @@ int plan_update(struct installation *in)
     const char *before = formatted("%z", config_text(&in->flags)), *data = formatted("%s", installation_data(in));
     int rv = take_given_flags(in);
 
+    if (rv == EXIT_OK) {
+        rv = check_addresses(in, false);
+    }
     if (rv != EXIT_OK) {
         return rv;
     }

@@ -12,15 +12,22 @@
 #include <poll.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include "raft/net/roster.h"
+#include "tools/alert/target.h"
 #include "tools/common/complain.h"
+#include "tools/common/first_database.h"
+#include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/examination.h"
 #include "tools/dust/promotion.h"
 #include "tools/dust/query.h"
 #include "tools/dust/stop.h"
+#include "tools/setup/alert_file.h"
+#include "tools/setup/child.h"
+#include "tools/setup/client_path.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/installation.h"
 #include "tools/setup/program_lock.h"
@@ -35,6 +42,8 @@ struct rehearsal {
     const struct request *request;
     struct program_lock lock;
     struct machine home;
+    struct client_path clients;
+    const char *alert; /* the target, or NULL */
     uint64_t others[ROSTER_MAX];
     unsigned n_others;
     bool is_going_home; /* after a failure or a signal; a signal no longer counts */
@@ -119,6 +128,11 @@ static int make_plan(struct rehearsal *h)
         return complain(
             EXIT_FAILED, "the application does not run, or no other member waits for it. `dust doctor` says why");
     }
+    client_path_find(&h->clients, h->request->config_path, h->home.ports);
+    fault = client_path_lacks(&h->clients);
+    if (fault != NULL) {
+        return complain(EXIT_FAILED, "nothing was moved, because %s. `dust doctor` says why", fault);
+    }
     print_line("The application runs on %s. It will move to %u other machine%s and back, and so pause %u times.",
         machine_name(&h->home), h->n_others, h->n_others == 1 ? "" : "s", h->n_others + 1);
     return confirm(h->request, "Go on?");
@@ -191,6 +205,9 @@ static const char *watch(struct rehearsal *h, struct visit *v)
 
         v->machine = program_lock_machine(&h->lock, v->machine.id);
         lack = v->machine.token == v->token ? machine_lacks_beside(&v->machine, &h->home) : "it has not started";
+        if (lack == NULL && up_since_ms == 0) {
+            lack = client_path_lacks(&h->clients);
+        }
 
         /* A lack is a failure once the application has been up, or its time to start is over. */
         if (lack != NULL && (up_since_ms != 0 || clock_ms() - v->arrived_ms >= timeout_ms_of(h->request))) {
@@ -257,6 +274,19 @@ static int give_up(struct rehearsal *h, const struct visit *failed, const char *
     return EXIT_FAILED;
 }
 
+/* The test runs as the member's user, as the real alerts do. */
+static bool send_test_alert(const struct rehearsal *h)
+{
+    const struct request *r = h->request;
+    struct stat member;
+
+    if (geteuid() != 0 || stat(first_database_named(r->args[0], (char[REAL_PATH_SIZE]){0}), &member) != 0) {
+        member.st_uid = geteuid();
+    }
+    return child_run_with(member.st_uid, formatted(ALERT_VARIABLE "=%s", h->alert),
+        WORDS("env", ALERT_TEST_VARIABLE "=1", own_program(), "doctor", "--config", r->config_path), NULL);
+}
+
 /* Moves the application to each of the other machines, and then home. Returns an exit code. */
 static int tour(struct rehearsal *h)
 {
@@ -275,7 +305,11 @@ static int tour(struct rehearsal *h)
                 h, &(struct visit){.token = 0}, formatted("a real failure would bring no takeover: %s", cause));
         }
     }
-    print_line("The rehearsal has passed. It has not tested how clients reach the machine that runs the application.");
+    if (h->alert != NULL && !send_test_alert(h)) {
+        return complain(EXIT_FAILED, "the application ran on each machine, but the test alert was not delivered");
+    }
+    print_line("The rehearsal has passed.%s", h->alert != NULL ? " Check that its test alert has reached you." : "");
+    client_path_print(&h->clients);
     if (!h->home.has_check) {
         print_line("Without --health, dust saw only that the application %s.",
             h->home.ports[0] != '\0' ? "listened on its ports" : "kept running");
@@ -292,7 +326,10 @@ int run_rehearse(struct request *r)
 
     setvbuf(stdout, NULL, _IOLBF, 0);
     h.request = r;
-    rv = program_lock_open(&h.lock, r, r->args[0], r->lock);
+    rv = r->config_path != NULL ? alert_file_read(alert_file_path(r->config_path), &h.alert) : EXIT_OK;
+    if (rv == EXIT_OK) {
+        rv = program_lock_open(&h.lock, r, r->args[0], r->lock);
+    }
     if (rv == EXIT_OK) {
         rv = consult_doctor(&h);
     }

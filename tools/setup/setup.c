@@ -36,6 +36,7 @@
 #include "tools/setup/inspection.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/planning.h"
+#include "tools/setup/side_units.h"
 #include "tools/setup/starting.h"
 #include "tools/setup/subcommands.h"
 #include "vfs/util/data_dir.h"
@@ -57,6 +58,9 @@ static int discard(struct installation *in)
 {
     int rv = installation_delete_member(in);
 
+    if (rv == EXIT_OK) {
+        rv = side_units_remove(in);
+    }
     if (rv == EXIT_OK) {
         rv = installation_delete_files(in);
     }
@@ -196,6 +200,7 @@ static void print_command_line(const struct installation *in)
         in->only_votes ? "" : ", with the application's command for PROGRAM");
     print_line(
         in->only_votes ? "    dust serve --config %s" : "    dust run --config %s -- PROGRAM", installation_config(in));
+    side_units_print_commands(in);
     print_line("A failover needs three machines. `dust invite` prints what the others need to join.");
 }
 
@@ -204,13 +209,16 @@ static void print_command_line(const struct installation *in)
 static int finish(struct installation *in)
 {
     bool has_joined = in->step == STEP_JOINING;
-    int rv = EXIT_OK;
+    int rv;
 
     /* The member's own host promotes it later, when three can vote (tools/dust/promotion.h). */
     if (has_joined && !promotion_request(installation_member(in))) {
         return complain(EXIT_FAILED, "cannot write to %s: %s", DATA_DIR(installation_member(in)), strerror(errno));
     }
-    if (in->unit.name != NULL) {
+
+    /* The address has to be there before the program starts, because that may bind to it. */
+    rv = side_unit_update(in, SIDE_ADDRESS);
+    if (rv == EXIT_OK && in->unit.name != NULL) {
         rv = start_service(in);
     }
 
@@ -230,6 +238,9 @@ static int finish(struct installation *in)
     }
     if (rv == EXIT_OK) {
         rv = installation_save_step(in, STEP_NONE);
+    }
+    if (rv == EXIT_OK) {
+        rv = side_unit_update(in, SIDE_ALERT);
     }
     if (rv == EXIT_OK && in->unit.name == NULL) {
         print_command_line(in);

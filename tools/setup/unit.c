@@ -329,6 +329,36 @@ const char *unit_for_voter(const char *config)
         escaped(own_program()), escaped(config));
 }
 
+/* It starts before the service, and so also stops after it. It writes no file, and keeps only the rights to change
+ * addresses, to announce them, and to reach the socket in the application's directory. */
+const char *unit_for_address(const struct unit *service, const char *config)
+{
+    return formatted("# Written by `dust setup`.\n[Unit]\nDescription=The address that follows %s\n"
+                     "After=network.target\nBefore=%s\nStartLimitIntervalSec=0\n"
+                     "\n[Service]\nExecStart=%s address --config "
+                     "%s\nRestart=always\nRestartSec=100ms\nRestartPreventExitStatus=2\nNice=-10\n"
+                     "CapabilityBoundingSet=CAP_NET_ADMIN CAP_NET_RAW CAP_DAC_OVERRIDE\nNoNewPrivileges=yes\n"
+                     "ProtectSystem=strict\nProtectHome=read-only\nOOMScoreAdjust=-900\n"
+                     "\n[Install]\nWantedBy=multi-user.target %s\n",
+        service->name, service->name, escaped(own_program()), escaped(config), service->name);
+}
+
+static const char *setting_like(const struct unit *u, const char *name)
+{
+    return unit_property(u, name)[0] != '\0' ? formatted("%s=%s\n", name, unit_property(u, name)) : "";
+}
+
+/* It starts after the service, and so stops before it, which keeps a shutdown from looking like a failure. */
+const char *unit_for_alerts(const struct unit *service, const char *config, const char *alert_path)
+{
+    return formatted(
+        "# Written by `dust setup`.\n" START_ORDER "Description=The alerts about %s\nAfter=%s\n"
+        "\n[Service]\nEnvironmentFile=%s\nExecStart=%s doctor --config %s\nRestart=always\nRestartSec=5\n%s%s%s"
+        "\n[Install]\nWantedBy=multi-user.target\n",
+        service->name, service->name, alert_path, escaped(own_program()), escaped(config),
+        setting_like(service, "User"), setting_like(service, "Group"), setting_like(service, "SupplementaryGroups"));
+}
+
 void unit_print_log(const struct unit *u)
 {
     const char *log = "";

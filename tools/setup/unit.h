@@ -53,6 +53,10 @@ const char *unit_drop_in(const struct unit *u, const char *config, const char *d
 const char *unit_companion_drop_in(const struct unit *u, const char *data, const char *lock, bool stays_root);
 const char *unit_for_voter(const char *config);
 
+/* The units that run beside a service (side_units.h). */
+const char *unit_for_address(const struct unit *service, const char *config);
+const char *unit_for_alerts(const struct unit *service, const char *config, const char *alert_path);
+
 /* Prints the end of the unit's log. */
 void unit_print_log(const struct unit *u);
 
