@@ -55,3 +55,11 @@ def test_the_file_of_flags_gives_the_directory_and_the_address(lan):
     flags = lan.folder / "app.flags"
     flags.write_text(f"--data {machine.data}\n--bind {machine.ip}:4001\n--address {V4}\n--address {machine.ip6}\n")
     assert f"{machine.ip6} is this machine's own" in machine.dust("address", "--config", str(flags)).stderr
+
+
+def test_the_doctor_names_a_machine_that_lacks_the_address(lan):
+    [machine] = lan.machines
+    lan.start()
+    assert "lacks the address" not in machine.dust("doctor", machine.data).stdout
+    machine.signal("address", signal.SIGTERM)
+    wait_until("it is critical", lambda: f"lacks the address {V4}" in machine.dust("doctor", machine.data).stdout, 60, 0.3)

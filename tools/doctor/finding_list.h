@@ -45,6 +45,12 @@
     X(CHECK_NO_STANDBY, "no_standby")                                                                                  \
     X(CHECK_CANNOT_TAKE_OVER, "cannot_take_over")                                                                      \
     X(CHECK_FLAGS_DIFFER, "flags_differ")                                                                              \
+    X(CHECK_PROGRAM_MISSING, "program_missing")                                                                        \
+    X(CHECK_PROGRAM_DIFFERS, "program_differs")                                                                        \
+    X(CHECK_SETTINGS_DIFFER, "settings_differ")                                                                        \
+    X(CHECK_VARIABLES_DIFFER, "variables_differ")                                                                      \
+    X(CHECK_ADDRESS_DIFFERS, "address_differs")                                                                        \
+    X(CHECK_ADDRESS_MISSING, "address_missing")                                                                        \
     X(CHECK_NOT_REHEARSED, "not_rehearsed")                                                                            \
     X(CHECK_LOCK_ABANDONED, "lock_abandoned")                                                                          \
     X(CHECK_PROGRAM_FAILING, "program_failing")                                                                        \

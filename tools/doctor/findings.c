@@ -1,6 +1,7 @@
 #include "tools/doctor/findings.h"
 
 #include "tools/doctor/cluster_findings.h"
+#include "tools/doctor/difference_findings.h"
 #include "tools/doctor/failover_findings.h"
 #include "tools/doctor/member_findings.h"
 #include "tools/doctor/program_findings.h"
@@ -19,6 +20,7 @@ void findings_examine(const struct facts *facts, struct findings *out)
         members_check(&x);
         failover_check(&x);
         programs_check(&x);
+        differences_check(&x);
         services_check(&x);
     } else {
         members_check_own_disk(&x);

@@ -15,15 +15,38 @@
 
 #define ASK_MS 1500U
 #define STATUS_SIZE 512
+#define WHY_SIZE 256
 
 static struct sockaddr_un notify_address = {.sun_family = AF_UNIX};
 static socklen_t notify_address_size; /* 0: nobody is to be told */
+
+static const char *manager; /* systemctl's flag for the one that has started this very process, or NULL */
+static char unit[NAME_MAX + 1], search_path[PATH_MAX], runtime_directory[64];
+
+static void find_manager(void)
+{
+    const char *user_manager = getenv("MANAGERPID"), *path = getenv("PATH");
+
+    if (getenv("INVOCATION_ID") == NULL || !process_unit(getpid(), unit)) {
+        return;
+    }
+    if (user_manager != NULL && strtol(user_manager, NULL, 10) == getppid()) {
+        manager = "--user";
+    } else if (getppid() == 1) {
+        manager = "--system";
+    }
+
+    /* A unit's PATH may have only the application's own directory. */
+    snprintf(search_path, sizeof search_path, "PATH=%s:/usr/bin:/bin", path != NULL ? path : "/usr/bin");
+    snprintf(runtime_directory, sizeof runtime_directory, "XDG_RUNTIME_DIR=/run/user/%u", (unsigned)getuid());
+}
 
 void service_manager_begin(void)
 {
     const char *path = getenv("NOTIFY_SOCKET");
     size_t n = path != NULL ? strlen(path) : 0;
 
+    find_manager();
     if (n != 0 && n < sizeof notify_address.sun_path && (path[0] == '/' || path[0] == '@')) {
         memcpy(notify_address.sun_path, path, n);
         notify_address.sun_path[0] = path[0] == '@' ? '\0' : '/'; /* an abstract name begins with a NUL */
@@ -71,37 +94,40 @@ void service_manager_set_status(const char *text)
     }
 }
 
-/* Returns systemctl's flag for the manager that has started this very process, or NULL if none has. */
-static const char *manager_flag(void)
-{
-    const char *user_manager = getenv("MANAGERPID");
+/* ---- questions ---- */
 
-    if (getenv("INVOCATION_ID") == NULL) {
-        return NULL;
-    }
-    if (user_manager != NULL && strtol(user_manager, NULL, 10) == getppid()) {
-        return "--user";
-    }
-    return getppid() == 1 ? "--system" : NULL;
+bool service_manager_has_unit(void)
+{
+    return manager != NULL;
+}
+
+/* Runs systemctl on this process's unit. The program's variables would preload dust, so it gets others. */
+static bool ask(const char *verb, const char *option, char *out, size_t size, char why[WHY_SIZE])
+{
+    const char *const argv[] = {"/usr/bin/env", "systemctl", manager, verb, option, "--value", "--", unit, NULL};
+    const char *const environment[] = {search_path, runtime_directory, NULL};
+    const struct short_command command = {
+        .argv = argv, .environment = environment, .timeout_ms = ASK_MS, .output = out, .output_size = size};
+
+    return short_command_run(&command, why, WHY_SIZE);
+}
+
+bool service_manager_show(const char *property, char *out, size_t size)
+{
+    char option[NAME_MAX], why[WHY_SIZE];
+
+    snprintf(option, sizeof option, "--property=%s", property);
+    return service_manager_has_unit() && ask("show", option, out, size, why);
 }
 
 bool service_manager_is_restarting(void)
 {
-    char unit[NAME_MAX + 1], path[PATH_MAX], runtime[PATH_MAX], jobs[2 * NAME_MAX], why[2 * NAME_MAX];
-    const char *const argv[] = {
-        "/usr/bin/env", "systemctl", manager_flag(), "--no-legend", "list-jobs", "--", unit, NULL};
-    const char *const environment[] = {path, runtime, NULL}; /* the program's would preload dust */
-    const struct short_command ask = {
-        .argv = argv, .environment = environment, .timeout_ms = ASK_MS, .output = jobs, .output_size = sizeof jobs};
+    char jobs[2 * NAME_MAX], why[WHY_SIZE];
 
-    if (manager_flag() == NULL || !process_unit(getpid(), unit)) {
+    if (!service_manager_has_unit()) {
         return false;
     }
-
-    /* A unit's PATH may have only the application's own directory. */
-    snprintf(path, sizeof path, "PATH=%s:/usr/bin:/bin", getenv("PATH") != NULL ? getenv("PATH") : "/usr/bin");
-    snprintf(runtime, sizeof runtime, "XDG_RUNTIME_DIR=/run/user/%u", (unsigned)getuid());
-    if (!short_command_run(&ask, why, sizeof why)) {
+    if (!ask("list-jobs", "--no-legend", jobs, sizeof jobs, why)) {
         log_warning("handing the application over, because `systemctl list-jobs` cannot say whether this is a "
                     "restart: %s. It needs D-Bus",
             why);

@@ -3,6 +3,7 @@
 #define DUST_TOOLS_DUST_SERVICE_MANAGER_H
 
 #include <stdbool.h>
+#include <stddef.h>
 
 /* `dust setup` sets it where the unit has a socket for notifications only for dust's sake. */
 #define OWN_NOTIFY_VARIABLE "LIBDUST_RUN_OWNS_NOTIFY_SOCKET"
@@ -10,6 +11,12 @@
 /* Call it before any other thread or child exists. Under OWN_NOTIFY_VARIABLE, it hides the socket from the program, whose
  * STOPPING=1 at a move of the lock would end the whole unit. */
 void service_manager_begin(void);
+
+/* Is this the main process of a unit? */
+bool service_manager_has_unit(void);
+
+/* Copies the value of a property of that unit. It waits for up to 1.5 s. False: systemd cannot be asked. Any thread. */
+bool service_manager_show(const char *property, char *out, size_t size);
 
 /* Is there a socket for notifications? */
 bool service_manager_listens(void);

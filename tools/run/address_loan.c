@@ -3,6 +3,8 @@
 #include <poll.h>
 
 #include "tools/common/complain.h"
+#include "tools/common/fingerprint_list.h"
+#include "tools/dust/own_start.h"
 #include "tools/run/floating_ip.h"
 #include "tools/run/lending.h"
 #include "tools/run/signals.h"
@@ -10,6 +12,7 @@
 
 #define LOOK_MS 20
 #define ARRIVAL_MS 5000U
+#define PUBLISH_MS 2000U
 #define EXPIRY_MS (FLOATING_LIFETIME_MAX_S * 1000 + FLOATING_EXPIRY_SLACK_MS)
 
 static struct {
@@ -91,6 +94,37 @@ static bool is_any_present(void)
         return clock_ms() < loan.inherited_until_ms && floating_ip_any_is_held();
     }
     return find(FLOATING_HELD) != NULL;
+}
+
+/* Returns an address that this machine lacks although it is lent, or that it could not get. */
+static const struct floating_ip *find_lacking(void)
+{
+    if (loan.stop_ms != 0) {
+        return find(FLOATING_ABSENT);
+    }
+    for (unsigned i = 0; i < loan.n; i++) {
+        if (!lending_has_keeper() || floating_ip_interface(&loan.ips[i]) == 0) {
+            return &loan.ips[i];
+        }
+    }
+    return NULL;
+}
+
+void address_loan_publish(void)
+{
+    static uint64_t published_ms;
+    const struct floating_ip *lacking;
+
+    /* The first call only starts the clock, because `dust address` needs a moment to connect. */
+    if (published_ms == 0) {
+        published_ms = clock_ms();
+    }
+    if (loan.n == 0 || clock_ms() - published_ms < PUBLISH_MS) {
+        return;
+    }
+    published_ms = clock_ms();
+    lacking = find_lacking();
+    (void)own_start_publish(LACKING_ADDRESS_VALUE, lacking != NULL ? lacking->text : NULL);
 }
 
 void address_loan_recall(void)

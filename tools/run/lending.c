@@ -217,6 +217,16 @@ void lending_lend_address(struct address_terms terms)
     }
 }
 
+bool lending_has_keeper(void)
+{
+    for (unsigned i = 0; i < lender.n; i++) {
+        if (lender.borrowers[i].is_keeper) {
+            return true;
+        }
+    }
+    return false;
+}
+
 bool lending_has_lent_address(void)
 {
     uint64_t now = clock_boot_ms();

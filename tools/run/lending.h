@@ -60,6 +60,9 @@ void lending_end_loans(void);
 /* Accepts new borrowers, and tells the keepers of a change. */
 void lending_lend_address(struct address_terms terms);
 
+/* Is a `dust address` connected? */
+bool lending_has_keeper(void);
+
 /* May a keeper still have the addresses, or add them? */
 bool lending_has_lent_address(void);
 

@@ -18,6 +18,7 @@
 #include "tools/dust/service_manager.h"
 #include "tools/pause/lost_state.h"
 #include "tools/run/address_loan.h"
+#include "tools/run/fingerprints.h"
 #include "tools/run/foreground.h"
 #include "tools/run/launch_plan.h"
 #include "tools/run/reload_watch.h"
@@ -104,6 +105,7 @@ int run_run(struct request *r)
     }
     if (plan.patterns != NULL) {
         describe_start(&plan);
+        fingerprints_prepare(&plan);
     }
     rv = launch_plan_export(&plan);
     if (rv != EXIT_OK) {

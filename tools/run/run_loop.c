@@ -28,6 +28,7 @@
 #include "tools/run/address_loan.h"
 #include "tools/run/catch_up.h"
 #include "tools/run/data_directory.h"
+#include "tools/run/fingerprints.h"
 #include "tools/run/health_check.h"
 #include "tools/run/init_hint.h"
 #include "tools/run/lending.h"
@@ -116,6 +117,7 @@ static void report(struct loop *l, enum program_state state)
     if (state == PROGRAM_RUNNING) {
         own_start_rehearsed(true);
     }
+    address_loan_publish();
     status_line_update(l->first, &l->claim, state, l->report.problem);
     l->report.state = state;
     l->report.restart_age_s = (uint32_t)((clock_ms() - l->restarted_ms) / 1000);
@@ -1217,6 +1219,7 @@ int run_loop(struct run_loop_settings settings)
     }
     handover_watch(plan->patterns, rules_of(&l).member);
     sync_start(plan->files, l.first);
+    fingerprints_start();
     rv = pausing_begin((struct pausing_settings){
         .plan = plan, .first = l.first, .claim = &l.claim, .record = &l.record, .tick = tick_in_pause, .ctx = &l});
     status = rv == EXIT_OK ? run_until_done(&l) : W_EXITCODE(rv, 0);
