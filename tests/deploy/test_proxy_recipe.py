@@ -28,7 +28,7 @@ from process_tree import children, kill_tree, signal_all
 from tool import run
 
 HAPROXY, KEEPALIVED = [block.text for block in blocks((ROOT / "docs/production.md").read_text())
-                       if block.heading == "HAProxy"]
+                       if block.heading == "Hold requests with HAProxy"]
 ADDRESSES = re.findall(r"server \w+ ([\d.]+):8000 check", HAPROXY)
 FLOATING = re.search(r"virtual_ipaddress \{\s*(\S+)", KEEPALIVED)[1]
 PRIORITY = re.search(r"priority (\d+) +# (\d+) and (\d+)", KEEPALIVED)

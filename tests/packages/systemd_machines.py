@@ -13,7 +13,7 @@ from cluster import DUST, LIB, SLOW, wait_until
 
 PACKAGES = ["systemd", "systemd-sysv", "dbus", "iproute2", "procps", "git", "curl", "sqlite3", "pdns-server",
             "pdns-backend-sqlite3", "bind9-dnsutils", "libraft2", "libuv1", "libnanomsg5", "libsodium23", "libxxhash0",
-            "libseccomp2", "libmnl0", "libcurl4", "libzstd1"]
+            "libseccomp2", "libmnl0", "libcurl4", "libzstd1", "libmicrohttpd12", "libjson-c5", "python3"]
 INSTALL = "apt-get update && apt-get install -y --no-install-recommends " + " ".join(PACKAGES)
 
 
@@ -51,16 +51,18 @@ class SystemdMachine:
         self.nspawn = None
         self.network = _hold_network()
         _ip(switch, f"link add name {self.name} up master hub type veth peer name eth0 netns {self.network.pid}")
-        for line in "link set lo up", f"address add {self.ip}/24 dev eth0", "link set eth0 up":
+        for line in "link set lo up", f"address add {self.ip}/24 dev eth0", "link set eth0 up", \
+                f"address add 2001:db8::{number}/64 dev eth0 nodad":
             _ip(self.network, line)
         self.install()
 
     def install(self):
         """A new disk, with Debian and dust."""
         shutil.rmtree(self.folder, ignore_errors=True)
-        for name in "changes/usr/local/bin", "changes/usr/local/lib", "work", "root":
+        for name in "changes/usr/local/bin", "changes/usr/local/lib", "changes/etc", "work", "root":
             (self.folder / name).mkdir(parents=True)
         self.disk = self.folder / "changes"
+        (self.disk / "etc/hostname").write_text(self.name + "\n")
         shutil.copy(os.path.realpath(DUST), self.disk / "usr/local/bin")
         for library in Path(LIB).parent.glob("libdust*.so*"):
             if library.is_file():
@@ -74,8 +76,9 @@ class SystemdMachine:
             "mount -t tmpfs tmpfs /run; "
             f"exec systemd-nspawn --quiet --register=no --keep-unit --console=pipe --machine={self.name} "
             f"--network-namespace-path=/proc/{self.network.pid}/ns/net --directory=root --boot "
+            "--capability=CAP_NET_ADMIN "
             "--bind=$PWD/../backups:/mnt/backups")
-        _ip(self.switch, f"link set {self.name} up")
+        self.link("up")
         self.nspawn = subprocess.Popen(["unshare", "--mount", "--propagation", "private", "sh", "-ec", script],
                                        cwd=self.folder, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL)
         return self
@@ -111,7 +114,7 @@ class SystemdMachine:
 
     def power_off(self):
         """The others hear nothing of it."""
-        _ip(self.switch, f"link set {self.name} down")
+        self.link("down")
         with contextlib.suppress(OSError, TypeError):
             os.kill(int(self._init()), signal.SIGKILL)
         self.await_end()
@@ -121,6 +124,9 @@ class SystemdMachine:
         self.nspawn = None
         for group in self.groups:
             subprocess.run(["find", group, "-depth", "-type", "d", "-exec", "rmdir", "{}", ";"], check=False)
+
+    def link(self, state):
+        _ip(self.switch, f"link set {self.name} {state}")
 
     def isolate(self, state):
         """Machines with "on" cannot reach each other."""
@@ -136,7 +142,8 @@ class SystemdSite(list):
     def __init__(self, folder, base):
         (folder / "backups").mkdir()
         self.switch = _hold_network()
-        for line in "link add name hub up type bridge", "address add 192.0.2.100/24 dev hub":
+        for line in "link add name hub up type bridge", "address add 192.0.2.100/24 dev hub", \
+                "address add 2001:db8::100/64 dev hub nodad":
             _ip(self.switch, line)
         super().__init__(SystemdMachine(self.switch, folder, base, number) for number in (1, 2, 3))
 

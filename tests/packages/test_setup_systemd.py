@@ -135,7 +135,7 @@ def site(base, tmp_path):
         yield machines
         for m in machines:
             if m.nspawn is not None:  # pytest shows this after a failure
-                print(f"== {m.name}", m.attempt("journalctl -o cat | grep dust: | tail -n 60").stdout, sep="\n")
+                print(f"== {m.name}", m.attempt("journalctl -o cat | grep dust: | uniq | tail -n 60").stdout, sep="\n")
     fresh_root.remove(tmp_path)
 
 

@@ -23,6 +23,7 @@ enum fingerprint_kind {
     FINGERPRINT_COMMAND = 'C',      /* a file is expected on another machine only if this is the same */
     FINGERPRINT_ADDRESSES = 'I',    /* of --address */
     FINGERPRINT_PROGRAM = 'P',
+    FINGERPRINT_UNIT = 'U',     /* only its name counts. Without one, there are no variables */
     FINGERPRINT_FILE = 'F',     /* or a whole directory */
     FINGERPRINT_VARIABLE = 'V', /* as the unit has set it when this `dust run` started */
     FINGERPRINT_DETAIL = 'D',   /* a file in such a directory. These come last, as far as there is room */

@@ -118,21 +118,21 @@ static char *place_of(const struct side *side)
     return say("member %lld at %s", side->member.id, side->member.address);
 }
 
-static bool read_program(const struct side *side, struct fingerprint *out)
+static bool read_line(const struct side *side, enum fingerprint_kind kind, struct fingerprint *out)
 {
     for (const char *list = side->list; fingerprint_next(&list, out);) {
-        if (out->kind == FINGERPRINT_PROGRAM) {
+        if (out->kind == kind) {
             return true;
         }
     }
     return false;
 }
 
-static char *program_word(const struct fingerprint *program)
+static char *name_as_word(const struct fingerprint *f)
 {
-    char *path = say("%.*s", program->name_length, program->name), *word = path != NULL ? shell_word(path) : NULL;
+    char *name = say("%.*s", f->name_length, f->name), *word = name != NULL ? shell_word(name) : NULL;
 
-    sqlite3_free(path);
+    sqlite3_free(name);
     return word;
 }
 
@@ -140,13 +140,13 @@ static void check_program_exists(struct exam *x, const struct side *side)
 {
     struct fingerprint program;
 
-    if (read_program(side, &program) && fingerprint_is(program.value, FINGERPRINT_MISSING)) {
+    if (read_line(side, FINGERPRINT_PROGRAM, &program) && fingerprint_is(program.value, FINGERPRINT_MISSING)) {
         findings_add(
             x->out, (struct finding){FINDING_WARNING, CHECK_PROGRAM_MISSING, side->member.id,
                         say("The program %.*s is missing on %z, or cannot be executed", program.name_length,
                             program.name, place_of(side)),
                         say("The application cannot start there. Install it again. To look at it, on that machine:"),
-                        say("ls -lL %z", program_word(&program))});
+                        say("ls -lL %z", name_as_word(&program))});
     }
 }
 
@@ -155,7 +155,7 @@ static void compare_programs(struct exam *x, const struct side *waiting, const s
 {
     struct fingerprint program;
 
-    if (!read_program(waiting, &program) || !agree_on(waiting, holder, FINGERPRINT_ARCHITECTURE) ||
+    if (!read_line(waiting, FINGERPRINT_PROGRAM, &program) || !agree_on(waiting, holder, FINGERPRINT_ARCHITECTURE) ||
         fingerprint_is(program.value, FINGERPRINT_MISSING) ||
         fingerprint_is(value_of(holder, FINGERPRINT_PROGRAM), FINGERPRINT_MISSING) ||
         !differs(&program, holder, false)) {
@@ -167,7 +167,7 @@ static void compare_programs(struct exam *x, const struct side *waiting, const s
                 program.name, place_of(waiting), place_of(holder)),
             say("A failover would run another version on the same data. Install the same one on all machines. If the "
                 "difference is meant, name the file with --may-differ. To compare, on both machines:"),
-            say("sha256sum %z", program_word(&program))});
+            say("sha256sum %z", name_as_word(&program))});
 }
 
 static void compare_files(struct exam *x, const struct side *waiting, const struct side *holder)
@@ -195,9 +195,14 @@ static void compare_files(struct exam *x, const struct side *waiting, const stru
 /* A waiting `dust run` keeps the variables of its start, even after their file has been corrected. */
 static void compare_variables(struct exam *x, const struct side *waiting, const struct side *holder)
 {
-    const char *list = holder->list, *unit = started(x, waiting->row, START_UNIT);
+    bool is_system_unit = started(x, waiting->row, START_UNIT)[0] != '\0';
+    const char *list = holder->list;
     struct names names = {.n = 0};
+    struct fingerprint unit;
 
+    if (!read_line(holder, FINGERPRINT_UNIT, &unit) || !read_line(waiting, FINGERPRINT_UNIT, &unit)) {
+        return;
+    }
     for (struct fingerprint f; fingerprint_next(&list, &f);) {
         if (f.kind == FINGERPRINT_VARIABLE && differs(&f, waiting, true)) {
             add_name(&names, &f);
@@ -210,8 +215,7 @@ static void compare_variables(struct exam *x, const struct side *waiting, const 
         }
     }
     sqlite3_free(names.words);
-    if (names.n == 0 || unit[0] == '\0' || started(x, holder->row, START_UNIT)[0] == '\0') {
-        sqlite3_free(names.text);
+    if (names.n == 0) {
         return;
     }
     findings_add(x->out,
@@ -221,7 +225,7 @@ static void compare_variables(struct exam *x, const struct side *waiting, const 
             say("If the difference is meant, name the variable with --may-differ. Otherwise give all machines the "
                 "same. "
                 "A service reads them only when it starts, so then run this on each machine that has the old ones:"),
-            say("sudo systemctl restart %z", shell_word(unit))});
+            say("%s restart %z", is_system_unit ? "sudo systemctl" : "systemctl --user", name_as_word(&unit))});
 }
 
 static void compare_addresses(struct exam *x, const struct side *waiting, const struct side *holder)

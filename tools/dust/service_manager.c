@@ -96,9 +96,9 @@ void service_manager_set_status(const char *text)
 
 /* ---- questions ---- */
 
-bool service_manager_has_unit(void)
+const char *service_manager_unit(void)
 {
-    return manager != NULL;
+    return manager != NULL ? unit : NULL;
 }
 
 /* Runs systemctl on this process's unit. The program's variables would preload dust, so it gets others. */
@@ -117,14 +117,14 @@ bool service_manager_show(const char *property, char *out, size_t size)
     char option[NAME_MAX], why[WHY_SIZE];
 
     snprintf(option, sizeof option, "--property=%s", property);
-    return service_manager_has_unit() && ask("show", option, out, size, why);
+    return manager != NULL && ask("show", option, out, size, why);
 }
 
 bool service_manager_is_restarting(void)
 {
     char jobs[2 * NAME_MAX], why[WHY_SIZE];
 
-    if (!service_manager_has_unit()) {
+    if (manager == NULL) {
         return false;
     }
     if (!ask("list-jobs", "--no-legend", jobs, sizeof jobs, why)) {

@@ -12,8 +12,8 @@
  * STOPPING=1 at a move of the lock would end the whole unit. */
 void service_manager_begin(void);
 
-/* Is this the main process of a unit? */
-bool service_manager_has_unit(void);
+/* The unit whose main process this is, or NULL. */
+const char *service_manager_unit(void);
 
 /* Copies the value of a property of that unit. It waits for up to 1.5 s. False: systemd cannot be asked. Any thread. */
 bool service_manager_show(const char *property, char *out, size_t size);

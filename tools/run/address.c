@@ -87,6 +87,15 @@ int address_check(const char *value)
     return read_value(value, true, &ip);
 }
 
+int address_check_privilege(void)
+{
+    if (floating_ip_may_change() && neighbours_may_send()) {
+        return EXIT_OK;
+    }
+    return complain(EXIT_FAILED, "dust may not add and announce addresses here. Run it as root, with CAP_NET_ADMIN, "
+                                 "CAP_NET_RAW and the address families AF_NETLINK and AF_PACKET");
+}
+
 bool address_is_answered_elsewhere(const char *value)
 {
     struct floating_ip ip;
@@ -289,9 +298,8 @@ int run_address(struct request *r)
             return rv;
         }
     }
-    if (!floating_ip_may_change() || !neighbours_may_send()) {
-        return complain(EXIT_FAILED, "`dust address` may not add and announce addresses. Run it as root, with "
-                                     "CAP_NET_ADMIN, CAP_NET_RAW and the address families AF_NETLINK and AF_PACKET");
+    if (address_check_privilege() != EXIT_OK) {
+        return EXIT_FAILED;
     }
     complain_with_times();
     for (struct kept_address *a = k.addresses; a < k.addresses + k.n; a++) {

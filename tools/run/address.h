@@ -8,6 +8,9 @@
  * code, after complaining. It needs no privilege. */
 int address_check(const char *value);
 
+/* Checks that this process may add and announce addresses. Returns an exit code, after complaining. */
+int address_check_privilege(void);
+
 /* Does another host answer for this checked value now? It takes up to a second, and is false without CAP_NET_RAW. */
 bool address_is_answered_elsewhere(const char *value);
 

@@ -10,6 +10,7 @@
 #include "raft/identity/key.h"
 #include "tools/common/fingerprint_list.h"
 #include "tools/dust/own_start.h"
+#include "tools/dust/service_manager.h"
 #include "tools/run/file_digest.h"
 #include "tools/run/named_files.h"
 #include "vfs/util/data_dir.h"
@@ -186,6 +187,9 @@ static void publish(void)
     add(&s, FINGERPRINT_COMMAND, digest_of_words(plan->program.words), "");
     add(&s, FINGERPRINT_ADDRESSES, digest_of_addresses(&plan->host.request->addresses), "");
     add_program(&s);
+    if (service_manager_unit() != NULL) {
+        add_line(&s, FINGERPRINT_UNIT, FINGERPRINT_ANY, service_manager_unit());
+    }
     named_files_visit(add_named_file, &s);
     add_variables(&s);
     if (s.is_cut) {

@@ -60,7 +60,8 @@ void named_files_begin(const struct launch_plan *plan)
     unsigned n = 0;
 
     named.plan = plan;
-    for (char **variable = environ; service_manager_has_unit() && *variable != NULL && n < VARIABLES_MAX; variable++) {
+    for (char **variable = environ; service_manager_unit() != NULL && *variable != NULL && n < VARIABLES_MAX;
+         variable++) {
         if (!is_machines_own(*variable) && strchr(*variable, '=') != NULL) {
             named.variables[n] = strdup(*variable);
             n += named.variables[n] != NULL;
@@ -205,7 +206,7 @@ void named_files_visit(named_file_fn visit, void *ctx)
             visit_parts(&v, *word);
         }
     }
-    if (!service_manager_has_unit()) {
+    if (service_manager_unit() == NULL) {
         return;
     }
     visit_environment_files(&v);

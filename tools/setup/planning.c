@@ -74,6 +74,11 @@ static int check_addresses(const struct installation *in, bool is_new_cluster)
         if (address_check(unquoted(line->value)) != EXIT_OK) {
             return EXIT_USAGE;
         }
+
+        /* A container may lack these rights even for root. The unit would then lack them too. */
+        if (in->unit.name != NULL && address_check_privilege() != EXIT_OK) {
+            return EXIT_FAILED;
+        }
         if (is_new_cluster && address_is_answered_elsewhere(unquoted(line->value))) {
             return complain(EXIT_FAILED, "another host has the address %s. Give --address a free one", line->value);
         }
