@@ -28,9 +28,11 @@ from test_in_container import CONTAINER
 
 TABLE = {}
 BLINDING = {"offline", "waiting", "no_leader"}  # with these, the doctor cannot see the others
-ONLY_WITH_DATA = {"fewer_voters", "fewer_machines", "fewer_archives", "archive_history_lost", "empty_directory"}
+ONLY_WITH_DATA = {"fewer_voters", "fewer_machines", "fewer_archives", "archive_history_lost", "empty_directory",
+                  "address_differs"}
 WITHOUT_DATA = {"plain_database", "dropped_copies", "local_databases"}  # they are about --db
 WITH_SYSTEMD = {"not_at_boot", "unit_changed"}  # tests/packages/test_setup_meaning.py has them
+WITH_NAMESPACES = {"variables_differ", "address_missing"}  # test_differences.py and test_address.py have them
 HEALTH = "--health 'test ! -e sick'"
 FILES = "--files uploads"
 
@@ -551,6 +553,41 @@ def other_flags(site):
                   after=lambda: wait_until("all have one lock", lambda: a.sql(query) == [["app", 3]], every=1))
 
 
+def with_own_shells(site):
+    """The program is `sh`, which each machine finds in its own folder."""
+    for m in site:
+        m.type("cp /bin/sh own; mv own sh")
+    return site.start_programs("--restart").holder_first()
+
+
+@row("program_missing", 2)
+def program_is_not_executable(site):
+    a, b = with_own_shells(site)
+    (b.folder / "sh").chmod(0o644)
+    return Remedy(a, b, says=b.address, after=lambda: (b.folder / "sh").chmod(0o755))
+
+
+@row("program_differs", 2)
+def program_is_another(site):
+    a, b = with_own_shells(site)
+    b.type("cp sh former; cp sh new; echo >> new; mv new sh")
+    return Remedy(a, b, says=b.address, after=lambda: b.type("mv former sh"))
+
+
+@row("settings_differ", 2)
+def script_is_edited(site):
+    a, b = site.start_programs("--restart").holder_first()
+    a.type("echo '# edited' >> server")
+    return Remedy(b, says="in server", blanks={"sudo ": ""}, after=lambda: b.type("echo '# edited' >> server"))
+
+
+@row("address_differs", 2)
+def only_one_has_an_address(site):
+    a, b = site.start_programs().holder_first()
+    b.rerun("--address 192.0.2.50")
+    return Remedy(a, says=b.address, after=b.rerun)
+
+
 @row("lock_abandoned")
 def killed_job(site):
     m, = site.start()
@@ -981,7 +1018,7 @@ def misspelled_directory(site):
 def test_every_finding_has_a_row_here_and_in_the_manual():
     checks = set(re.findall(r'X\(CHECK_\w+, "(\w+)"\)', Path(ROOT, "tools/doctor/finding_list.h").read_text()))
     manual = Path(ROOT, "docs/doctor.md").read_text().partition("| Check | Level |")[2].partition("\n\n")[0]
-    assert checks == {check for check, _, _ in TABLE.values()} | WITH_SYSTEMD
+    assert checks == {check for check, _, _ in TABLE.values()} | WITH_SYSTEMD | WITH_NAMESPACES
     assert checks == set(re.findall(r"\w+", " ".join(re.findall(r"^\| (`.*?) \|", manual, re.MULTILINE))))
 
 
