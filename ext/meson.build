@@ -70,7 +70,6 @@ dustext_sources = files(
   'sql/call.c',
   'sql/database_host.c',
   'sql/caller.c',
-  'sql/feed_host.c',
   'sql/functions.c',
   'sql/health_host.c',
   'sql/lock_claim.c',

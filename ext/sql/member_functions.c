@@ -6,7 +6,6 @@
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
 #include "ext/sql/database_host.h"
-#include "ext/sql/feed_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
 #include "raft/util/member_name.h"
@@ -247,8 +246,8 @@ const size_t n_member_functions = sizeof member_functions / sizeof member_functi
 
 const struct callable *function_find(const char *name, unsigned n_args)
 {
-    static const struct callable *const others[] = {&databases_names_call, &databases_pause_call, &feed_report_call,
-        &program_report_call, &databases_open_call};
+    static const struct callable *const others[] = {
+        &databases_names_call, &databases_pause_call, &program_report_call, &databases_open_call};
     const struct callable *fenced = databases_fenced_call(name);
 
     if (fenced != NULL && fenced->n_args == n_args) {

@@ -2,9 +2,13 @@
 
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
+#include <sys/param.h>
 
+#include "raft/identity/start_values.h"
 #include "raft/node/health_calls.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/wall_clock.h"
 
 static void put_keys(struct rows *r, struct cell *c, const struct health_line *line)
 {
@@ -106,6 +110,84 @@ int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r,
     }
     for (unsigned i = 0; i < count; i++) {
         add_records(r, &reports[i], false);
+    }
+    free(reports);
+    return rv;
+}
+
+/* ---- dust_feeds, from what tools/changes/feed/feed_status.c publishes ---- */
+
+/* Returns the values of a member's feed or webhook: "" if it has stopped, and NULL if there is none. Of two processes, one
+ * that is idle or has stopped does not hide the other. */
+static const char *find_feed(const struct member_report *report, const char *kind)
+{
+    struct start_record record;
+    const char *found = NULL;
+    char state[16];
+
+    for (size_t offset = 0; start_records_next(&report->starts, &offset, &record);) {
+        const char *values = start_record_has(&record, START_STATE, START_ALIVE) ? record.field[START_STATUS] : "";
+        bool is_idle = strcmp(start_value(values, "state", state, sizeof state), "standby") == 0;
+
+        if (start_record_has(&record, START_KIND, kind) &&
+            (found == NULL || found[0] == '\0' || (values[0] != '\0' && !is_idle))) {
+            found = values;
+        }
+    }
+    return found;
+}
+
+static uint64_t age_s(uint64_t now_ms, long long since_ms)
+{
+    return since_ms > 0 && (uint64_t)since_ms < now_ms ? (now_ms - (uint64_t)since_ms) / 1000 : 0;
+}
+
+/* `self` is this member's report. */
+static void add_feed(
+    struct rows *r, const struct member_report *report, const struct member_report *self, const char *kind)
+{
+    uint64_t its_now_ms = wall_clock_us() / 1000 + (uint64_t)report->line.clock_ms - (uint64_t)self->line.clock_ms;
+    const char *values = find_feed(report, kind);
+    char text[ERR_TEXT_MAX];
+    struct cell *c;
+
+    /* A member that has fallen silent without stopping in order may have been the only one with the webhook. */
+    if (values != NULL && report != self && !report->is_recent) {
+        values = strcmp(kind, START_WEBHOOK) == 0 && (report->line.flags & HEALTH_STOPPING) == 0 ? "" : NULL;
+    }
+    if (values == NULL) {
+        return;
+    }
+    c = row_new(r);
+    cell_int(&c[0], report->line.id);
+    cell_text(r, &c[1], kind);
+    cell_text(r, &c[2], values[0] != '\0' ? start_value(values, "state", text, sizeof text) : START_STOPPED);
+    cell_int(&c[3], age_s(its_now_ms, start_number(values, "behind_since_ms")));
+    if (start_number(values, "http_status") != 0) {
+        cell_int(&c[4], (uint64_t)start_number(values, "http_status"));
+    }
+    if (start_value(values, "problem", text, sizeof text)[0] != '\0') {
+        text_mend(text);
+        cell_text(r, &c[5], text);
+    }
+    if (start_number(values, "lost_ms") != 0) {
+        cell_int(&c[6], MAX(age_s(its_now_ms, start_number(values, "lost_ms")), 1));
+    }
+}
+
+int feeds_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
+{
+    struct member_report *reports;
+    unsigned count;
+    int rv = node_reports(h->node, &reports, &count, e);
+
+    (void)args;
+    if (count != 0) {
+        node_load_auxiliary(h->node, &reports[0].starts);
+    }
+    for (unsigned i = 0; i < count; i++) {
+        add_feed(r, &reports[i], &reports[0], START_FEED);
+        add_feed(r, &reports[i], &reports[0], START_WEBHOOK);
     }
     free(reports);
     return rv;

@@ -1,4 +1,4 @@
-/* report_host - the tables dust_reports and dust_starts, which the host process fills. */
+/* report_host - the tables dust_reports, dust_starts and dust_feeds, which the host process fills. */
 #ifndef DUST_EXT_SQL_REPORT_HOST_H
 #define DUST_EXT_SQL_REPORT_HOST_H
 
@@ -15,6 +15,12 @@
 #define STARTS_COLUMNS (1 + START_FIELDS)
 #define STARTS_SCHEMA "CREATE TABLE x(member INTEGER" START_FIELD_LIST(STARTS_COLUMN) ")"
 
+#define FEEDS_COLUMNS 7
+#define FEEDS_SCHEMA                                                                                                   \
+    "CREATE TABLE x(member INTEGER, kind TEXT, state TEXT, lag_s INTEGER, status INTEGER, problem TEXT, "              \
+    "loss_age_s INTEGER)"
+
+int feeds_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
 int reports_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
 int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e);
 

@@ -1,7 +1,6 @@
 #include "ext/sql/run_api.h"
 
 #include "ext/sql/database_host.h"
-#include "ext/sql/feed_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/program_host.h"
 #include "ext/util/version.h"
@@ -222,5 +221,4 @@ const struct run_api run_api = {
     .probe = probe,
     .share_progress = share_progress,
     .report_program = program_send_report,
-    .report_feed = feed_send_report,
 };

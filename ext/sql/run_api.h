@@ -8,7 +8,6 @@
 #include <sqlite3.h>
 
 #include "raft/databases/name_wait.h"
-#include "raft/health/feed_report.h"
 #include "raft/health/program_report.h"
 #include "vfs/db/consistency.h"
 #include "vfs/file/direct.h"
@@ -99,9 +98,6 @@ struct run_api {
 
     /* Tells the member how the program is. */
     int (*report_program)(struct dfile *f, const struct program_report *report, struct program_advice *out);
-
-    /* Tells the member how its change feed or its webhook is. */
-    void (*report_feed)(struct dfile *f, const struct feed_report *report);
 };
 
 /* A member's file without a SQLite connection. All zeros: closed. */

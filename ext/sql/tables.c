@@ -18,7 +18,6 @@
 #include "ext/sql/archive_host.h"
 #include "ext/sql/call.h"
 #include "ext/sql/database_host.h"
-#include "ext/sql/feed_host.h"
 #include "ext/sql/health_host.h"
 #include "ext/sql/lock_host.h"
 #include "ext/sql/powers.h"
@@ -384,7 +383,7 @@ static const struct table {
     {"dust_locks", {"dust_locks", 0, LOCKS_COLUMNS, lock_fill_table, false}, LOCKS_SCHEMA},
     {"dust_health", {"dust_health", 0, HEALTH_COLUMNS, health_fill_table, false}, HEALTH_SCHEMA},
     {"dust_programs", {"dust_programs", 0, PROGRAMS_COLUMNS, program_fill_table, false}, PROGRAMS_SCHEMA},
-    {"dust_feeds", {"dust_feeds", 0, FEEDS_COLUMNS, feed_fill_table, false}, FEEDS_SCHEMA},
+    {"dust_feeds", {"dust_feeds", 0, FEEDS_COLUMNS, feeds_fill_table, false}, FEEDS_SCHEMA},
     {"dust_reports", {"dust_reports of 0.6.0", 0, REPORTS_COLUMNS, reports_fill_table, false}, REPORTS_SCHEMA},
     {"dust_starts", {"dust_starts with status", 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
 };

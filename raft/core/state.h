@@ -176,7 +176,6 @@ struct node {
     struct change *change;
     struct divergence *divergence;
     struct versions *versions;
-    struct http_urls *http_urls;
     struct join *join;
     struct move *move;
     struct cluster_status *cluster_status;
@@ -190,7 +189,6 @@ struct node {
     struct fast_election *fast_election;
     struct key_reload *key_reload;
     struct moved_files *moved_files;
-    struct feeds *feeds;
     struct programs *programs;
     struct refetch *refetch;
     struct reports *reports;

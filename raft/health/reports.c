@@ -6,7 +6,6 @@
 #include "raft/core/health_table.h"
 #include "raft/core/rpc.h"
 #include "raft/health/condition.h"
-#include "raft/health/feeds.h"
 #include "raft/health/pings.h"
 #include "raft/health/programs.h"
 #include "raft/health/slow_disk.h"
@@ -73,7 +72,6 @@ static struct health_line begin_line(struct node *n)
         .replace_after_ms = n->db->options.replace_after_ms};
 
     programs_summarize(n, &line);
-    feeds_summarize(n, &line);
     condition_summarize(n, &line);
     start_table_summarize(n, &line);
     pings_summarize(n, &n->reports->pings, &line);

@@ -1,5 +1,6 @@
 #include "raft/health/start_table.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 #include <unistd.h>
@@ -8,10 +9,13 @@
 #include "raft/core/health_table.h"
 #include "raft/health/programs.h"
 #include "raft/identity/start_file.h"
+#include "raft/identity/start_values.h"
 #include "raft/util/work.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 
 #define PERIOD_MS 1000U
+#define URL_LIFETIME_MS 5000U
 
 struct start_row {
     raft_id id;
@@ -29,9 +33,13 @@ struct start_table {
     struct stored_records reading; /* written in the thread pool while `is_reading` */
     struct start_records own;      /* `stored`, with the states of the programs */
     uint64_t services_hash;        /* of the services in `own` */
-    bool is_reading, has_just_read;
+    bool is_reading, has_just_read, has_read;
     uint64_t due_ms;
     struct work work;
+
+    char url[HTTP_URL_MAX]; /* these two are under the node's mutex */
+    uint64_t url_expires_ms;
+    char url_values[START_VALUES_SIZE];
 };
 
 struct start_table *start_table_new(void)
@@ -127,12 +135,67 @@ static bool lacks_any(const struct node *n)
     return false;
 }
 
+/* ---- the URLs of the HTTP servers ---- */
+
+void start_table_set_url(struct node *n, const char *url)
+{
+    pthread_mutex_lock(&n->mutex);
+    snprintf(n->start_table->url, HTTP_URL_MAX, "%s", url);
+    n->start_table->url_expires_ms = clock_ms() + URL_LIFETIME_MS;
+    pthread_mutex_unlock(&n->mutex);
+}
+
+void start_table_get_url(struct node *n, raft_id id, char out[HTTP_URL_MAX])
+{
+    const struct start_records *records = start_table_get(n, id);
+    bool has_leader = node_is_led(n) && node_leader(n, NULL) != 0;
+    struct start_record record;
+    struct health_line line;
+
+    out[0] = '\0';
+    if (id == n->self.id) {
+        pthread_mutex_lock(&n->mutex);
+        snprintf(out, HTTP_URL_MAX, "%s", clock_ms() < n->start_table->url_expires_ms ? n->start_table->url : "");
+        pthread_mutex_unlock(&n->mutex);
+        return;
+    }
+    if (records == NULL || !health_table_last(n, id, &line) || (line.age_ms >= URL_LIFETIME_MS && has_leader)) {
+        return;
+    }
+    for (size_t offset = 0; start_records_next(records, &offset, &record);) {
+        if (start_record_has(&record, START_KIND, START_HTTP)) {
+            start_value(record.field[START_STATUS], "url", out, HTTP_URL_MAX);
+        }
+    }
+
+    /* It goes into HTTP headers, and another member has written it. */
+    if (!http_url_is_valid(out, strlen(out))) {
+        out[0] = '\0';
+    }
+}
+
 /* ---- this member ---- */
+
+/* A feed or a webhook that has ended with an earlier host process may not be wanted any more. */
+static void remove_leftovers(struct start_table *t, const char *dir)
+{
+    struct start_record record;
+
+    start_records_load_auxiliary(dir, &t->reading.auxiliary);
+    for (size_t offset = 0; start_records_next(&t->reading.auxiliary, &offset, &record);) {
+        if (start_record_has(&record, START_KIND, START_FEED) || start_record_has(&record, START_KIND, START_WEBHOOK)) {
+            start_file_remove_if_stopped(dir, &record);
+        }
+    }
+}
 
 static void read_run(struct work *work)
 {
     struct node *n = work->data;
 
+    if (!n->start_table->has_read) {
+        remove_leftovers(n->start_table, n->db->dir);
+    }
     start_records_load(n->db->dir, &n->start_table->reading.services);
     start_records_load_auxiliary(n->db->dir, &n->start_table->reading.auxiliary);
 }
@@ -142,7 +205,7 @@ static void read_done(struct work *work)
     struct start_table *t = ((struct node *)work->data)->start_table;
 
     t->is_reading = false;
-    t->has_just_read = true;
+    t->has_just_read = t->has_read = true;
     t->stored = t->reading;
 }
 
@@ -158,10 +221,33 @@ static void read_if_due(struct node *n)
 
     /* A member that no command has ever started has no records, and opens nothing in its application to look for
      * them. */
-    if (t->own.size != 0 || access(DATA_IN(n->db->dir, DATA_STARTED), F_OK) == 0) {
+    if (t->stored.services.size + t->stored.auxiliary.size != 0 ||
+        access(DATA_IN(n->db->dir, DATA_STARTED), F_OK) == 0) {
         t->work.data = n;
         t->is_reading = true;
         work_queue(&n->loop, &t->work, read_run, read_done);
+    } else {
+        t->has_read = true;
+    }
+}
+
+/* Appends the auxiliary records that fit. The URL comes first, because clients depend on it. */
+static void add_auxiliary(struct node *n)
+{
+    struct start_table *t = n->start_table;
+    struct start_record record = {
+        {[START_KIND] = START_HTTP, [START_STATE] = START_ALIVE, [START_STATUS] = t->url_values}};
+    char url[HTTP_URL_MAX];
+
+    start_table_get_url(n, n->self.id, url);
+    if ((url[0] == '\0' && t->stored.auxiliary.size == 0) || !start_records_end_services(&t->own)) {
+        return;
+    }
+    if (url[0] != '\0' && start_values_set(t->url_values, "url", url)) {
+        (void)start_records_add(&t->own, &record);
+    }
+    for (size_t offset = 0; start_records_next(&t->stored.auxiliary, &offset, &record);) {
+        (void)start_records_add(&t->own, &record);
     }
 }
 
@@ -178,7 +264,7 @@ void start_table_summarize(struct node *n, struct health_line *line)
     }
     t->services_hash = hash_of(t->own.bytes, t->own.size);
     t->has_just_read = false;
-    start_records_add_auxiliary(&t->own, &t->stored.auxiliary);
+    add_auxiliary(n);
     line->starts_hash = hash_of(t->own.bytes, t->own.size);
     line->lacks_starts = lacks_any(n);
     if (line->starts_hash != known_hash(n, n->self.id)) {

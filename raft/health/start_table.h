@@ -7,16 +7,18 @@
  *
  * Failure cases
  *   - A member is down: its records stay, for as long as a process that has them runs.
+ *   - A feed or a webhook was killed: its record says so, until another process hosts the member.
  *   - There is no memory for them: they are not current, and are asked for again.
  *   - The file system hangs: only the reading waits.
  *
- * Event loop only. */
+ * Event loop only, except where noted. */
 #ifndef DUST_RAFT_HEALTH_START_TABLE_H
 #define DUST_RAFT_HEALTH_START_TABLE_H
 
 #include "raft/core/state.h"
 #include "raft/identity/start_record.h"
 #include "raft/net/health_line.h"
+#include "raft/net/http_url.h"
 
 /* Allocates the state. NULL: out of memory. */
 struct start_table *start_table_new(void);
@@ -32,5 +34,11 @@ void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
 const struct start_records *start_table_get(const struct node *n, raft_id id);
 
 bool start_table_is_current(const struct node *n, const struct health_line *line);
+
+/* Publishes the URL of this member's HTTP server for five seconds, in an auxiliary record. "" withdraws it. Any thread. */
+void start_table_set_url(struct node *n, const char *url);
+
+/* Empty if the member has none, or the leader has not heard from it for five seconds. Without a leader, the last that is known. */
+void start_table_get_url(struct node *n, raft_id id, char out[HTTP_URL_MAX]);
 
 #endif

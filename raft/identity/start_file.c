@@ -25,7 +25,7 @@ struct copies {
 
 /* ---- writing ---- */
 
-const char *start_file_path(const char *dir, const struct start_record *record, char out[DATA_PATH_SIZE])
+static const char *path_of(const char *dir, const struct start_record *record, char out[DATA_PATH_SIZE])
 {
     const char *kind = record->field[START_KIND];
     const char *name = record->field[START_NAME] != NULL ? record->field[START_NAME] : "";
@@ -130,7 +130,7 @@ bool start_file_write(struct start_file *file, const char *dir, const struct sta
         return false;
     }
     if (file->first_hash != hash_of(&c->first)) {
-        start_file_path(dir, record, file->path);
+        path_of(dir, record, file->path);
         replace_in_turn(file, dir, c);
     }
     is_written = file->is_open && (file->second_hash == hash_of(&c->second) ||
@@ -158,6 +158,16 @@ void start_file_remove(struct start_file *file)
         close(file->fd);
     }
     *file = (struct start_file){.is_open = false};
+}
+
+void start_file_remove_if_stopped(const char *dir, const struct start_record *record)
+{
+    struct start_file file = {.is_open = false};
+
+    /* The record is read from a file, so its names are not trusted to stay within the directory. */
+    if (strchr(path_of(dir, record, file.path) + strlen(dir) + 1, '/') == NULL && take_over(&file)) {
+        start_file_remove(&file);
+    }
 }
 
 /* ---- reading ---- */

@@ -43,7 +43,8 @@ void start_file_renew(struct start_file *file, unsigned for_ms);
 
 void start_file_remove(struct start_file *file);
 
-const char *start_file_path(const char *dir, const struct start_record *record, char out[DATA_PATH_SIZE]);
+/* Removes the file of a record whose process has ended. */
+void start_file_remove_if_stopped(const char *dir, const struct start_record *record);
 
 /* The services' records in a data directory, each as START_ALIVE or START_STOPPED. What cannot be read is left out. */
 void start_records_load(const char *dir, struct start_records *out);

@@ -72,15 +72,11 @@ bool start_records_next(const struct start_records *all, size_t *offset, struct 
     return true;
 }
 
-void start_records_add_auxiliary(struct start_records *all, const struct start_records *auxiliary)
+bool start_records_end_services(struct start_records *all)
 {
-    struct start_record record;
-
-    if (auxiliary->size == 0 || all->size == sizeof all->bytes) {
-        return;
+    if (all->size == sizeof all->bytes) {
+        return false;
     }
     all->bytes[all->size++] = 0;
-    for (size_t offset = 0; start_records_next(auxiliary, &offset, &record);) {
-        (void)start_records_add(all, &record);
-    }
+    return true;
 }

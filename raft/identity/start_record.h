@@ -63,6 +63,12 @@ enum start_field { START_FIELD_LIST(START_FIELD_CONSTANT) START_FIELDS };
 #define START_LOCK "lock"
 #define START_JOB "job" /* it has a lock, but no file */
 
+/* Auxiliary kinds. */
+#define START_FEED "feed"
+#define START_WEBHOOK "webhook"
+#define START_SYNC "files"
+#define START_HTTP "http" /* it has no file */
+
 /* The states, besides those of dust_programs. */
 #define START_STOPPED "stopped"
 #define START_ALIVE "alive"
@@ -90,7 +96,7 @@ bool start_records_add(struct start_records *all, const struct start_record *rec
 /* Reads the record at *offset, and moves on. The bytes may be of any origin, and *out points into them. False: there is none. */
 bool start_records_next(const struct start_records *all, size_t *offset, struct start_record *out);
 
-/* Appends the zero byte, and then the auxiliary records that fit. */
-void start_records_add_auxiliary(struct start_records *all, const struct start_records *auxiliary);
+/* Appends the zero byte that precedes the auxiliary records. False: it does not fit. */
+bool start_records_end_services(struct start_records *all);
 
 #endif

@@ -5,6 +5,7 @@
 #ifndef DUST_RAFT_IDENTITY_START_VALUES_H
 #define DUST_RAFT_IDENTITY_START_VALUES_H
 
+#include <stdbool.h>
 #include <stddef.h>
 
 #define START_VALUES_SIZE 8192U

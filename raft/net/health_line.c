@@ -25,8 +25,7 @@ enum {
     OFF_RESTARTS = 64,
     OFF_RESTART_AGE = 68,
     OFF_USED_LOCKS = 72,
-    OFF_FEED = 76,
-    OFF_WEBHOOK = 92,
+    OFF_UNUSED = 76,
     OFF_CONDITION = 108,
     OFF_REFUSES_KEY = 109,
     OFF_LACKS_STARTS = 110,
@@ -38,19 +37,6 @@ enum {
     OFF_UNHEARD_MS = 148,
     OFF_PINGS = 152,
 };
-
-static void put_feed(uint8_t *p, const struct feed_health *h)
-{
-    put32(p, h->state);
-    put32(p + 4, h->lag_s);
-    put32(p + 8, h->cause);
-    put32(p + 12, h->loss_age_s);
-}
-
-static struct feed_health get_feed(const uint8_t *p)
-{
-    return (struct feed_health){get32(p), get32(p + 4), get32(p + 8), get32(p + 12)};
-}
 
 uint32_t health_target_flags(const char *url)
 {
@@ -84,8 +70,7 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         put32(p + OFF_RESTARTS, line->restarts);
         put32(p + OFF_RESTART_AGE, line->restart_age_s);
         put32(p + OFF_USED_LOCKS, line->used_locks);
-        put_feed(p + OFF_FEED, &line->feeds[KIND_FEED]);
-        put_feed(p + OFF_WEBHOOK, &line->feeds[KIND_WEBHOOK]);
+        memset(p + OFF_UNUSED, 0, OFF_CONDITION - OFF_UNUSED);
         p[OFF_CONDITION] = line->condition;
         p[OFF_REFUSES_KEY] = line->refuses_key;
         p[OFF_LACKS_STARTS] = line->lacks_starts;
@@ -126,7 +111,6 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .restarts = get32(p + OFF_RESTARTS),
         .restart_age_s = get32(p + OFF_RESTART_AGE),
         .used_locks = get32(p + OFF_USED_LOCKS),
-        .feeds = {get_feed(p + OFF_FEED), get_feed(p + OFF_WEBHOOK)},
         .condition = p[OFF_CONDITION],
         .refuses_key = p[OFF_REFUSES_KEY],
         .lacks_starts = p[OFF_LACKS_STARTS],

@@ -8,7 +8,7 @@
  *    16  4  flush_us                48  4  write_lock_ms           68  4  restart_age_s
  *    20  4  replace_after_ms        52  4  archive_lag_ms          72  4  used_locks
  *
- * At 76 for the change feed, and at 92 for the webhook, follow the four numbers of a feed_health, with 4 bytes each.
+ * The 32 bytes at 76 are zeros. Version 0.8.0 has its change feed and its webhook there.
  *
  *   108  1  condition              111  1  n_keys                 124  8  database
  *   109  1  refuses_key            112 12  keys                   132  8  starts_hash
@@ -24,7 +24,6 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "raft/net/feed_health.h"
 #include "raft/net/wire.h"
 
 #define HEALTH_LINE_SIZE 153U
@@ -77,8 +76,6 @@ struct health_line {
     uint32_t used_locks;    /* … and of those that it holds or waits for */
     uint32_t program_state;
     uint32_t restarts, restart_age_s;
-
-    struct feed_health feeds[FEED_KINDS];
 
     /* raft/health/condition.h */
     uint8_t condition;

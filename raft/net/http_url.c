@@ -2,8 +2,6 @@
 
 #include <string.h>
 
-#include "raft/net/messages.h"
-
 static size_t prefix_length(const char *text, size_t len, const char *prefix)
 {
     size_t n = strlen(prefix);
@@ -29,22 +27,5 @@ bool http_url_is_valid(const char *text, size_t len)
             return false;
         }
     }
-    return true;
-}
-
-struct note http_url_encode(const char *url)
-{
-    return (struct note){.kind = RPC_HTTP_URL, .data = (const uint8_t *)url, .data_len = (uint32_t)strlen(url)};
-}
-
-bool http_url_decode(const struct note *note, char out[HTTP_URL_MAX])
-{
-    if (note->data_len != 0) {
-        if (!http_url_is_valid((const char *)note->data, note->data_len)) {
-            return false;
-        }
-        memcpy(out, note->data, note->data_len);
-    }
-    out[note->data_len] = '\0';
     return true;
 }

@@ -40,7 +40,7 @@ enum rpc_kind {
     RPC_LOCATE,            /* struct locate */
     RPC_PROBE_REPLY = 20,  /* probe.h */
     RPC_LEADER_STORED,     /* struct leader_stored */
-    RPC_HTTP_URL,          /* http_url.h */
+    RPC_HTTP_URL,          /* only version 0.8.0 and earlier send it, and it is ignored */
     RPC_LOCK_ROUND,        /* struct lock_round */
     RPC_HEALTH,            /* health_line.h */
     RPC_CATALOG,           /* member to leader: note.data creates, drops or renames; gets RPC_CHANGE_REPLY */

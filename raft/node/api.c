@@ -1,5 +1,6 @@
 /* The functions of node.h that inspect or change a running member. Each is called by an SQL thread and runs a job on
  * the event loop thread, which answers with a copy of what was asked for. */
+#include "raft/health/start_table.h"
 #include "raft/lease/cluster_status.h"
 #include "raft/node/node.h"
 
@@ -16,7 +17,6 @@
 #include "raft/lease/lease_member.h"
 #include "raft/membership/change.h"
 #include "raft/membership/committed.h"
-#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/roles.h"
 #include "raft/membership/versions.h"
@@ -268,7 +268,7 @@ static void answer_members(struct node *n, struct call *call, const struct raft_
         /* `conf` is a copy only if it is the committed configuration, and a newer one is not committed yet. */
         m->superseded = conf != &n->raft.configuration;
         versions_text(n, m->id, m->version);
-        http_urls_get(n, m->id, m->http);
+        start_table_get_url(n, m->id, m->http);
         if (m->is_self) {
             m->has_match = true;
             m->match_index = n->raft.last_stored;
@@ -348,7 +348,7 @@ int node_advertise_http(struct node *n, const char *url, struct err *e)
             "without a user or a query, or NULL to withdraw the URL",
             HTTP_URL_MAX - 1);
     }
-    http_urls_set_own(n, url);
+    start_table_set_url(n, url);
     return DUST_OK;
 }
 

@@ -29,7 +29,6 @@
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/clone_check.h"
-#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/retire.h"
@@ -122,7 +121,6 @@ static void dispatch_rpc(struct node *n, const struct wire_head *h, const struct
         clone_check_received(n, h, note);
         break;
     case RPC_HTTP_URL:
-        http_urls_received(n, h, note);
         break;
     case RPC_LOCK_ROUND:
         lock_renewal_received(n, h, note);

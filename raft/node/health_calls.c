@@ -6,6 +6,7 @@
 #include "raft/core/health_table.h"
 #include "raft/core/jobs.h"
 #include "raft/health/start_table.h"
+#include "raft/identity/start_file.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/log_replay.h"
 
@@ -34,7 +35,8 @@ static void describe_member(const struct node *n, raft_id id, struct member_repo
     const struct start_records *starts = start_table_get(n, id);
 
     out->line = (struct health_line){.id = id};
-    out->is_current = health_table_fresh(n, id, &out->line) && start_table_is_current(n, &out->line);
+    out->is_recent = health_table_fresh(n, id, &out->line);
+    out->is_current = out->is_recent && start_table_is_current(n, &out->line);
     out->is_connected = true;
     out->writer = id == n->self.id ? replicas_oldest_writer(n) : (struct turn_holder){.grant = 0};
     out->starts.size = 0;
@@ -68,6 +70,11 @@ static void reports_run(struct node *n, struct job *job)
 int node_reports(struct node *n, struct member_report **reports, unsigned *count, struct err *e)
 {
     return jobs_list(n, reports_run, (void *)reports, count, e);
+}
+
+void node_load_auxiliary(struct node *n, struct start_records *out)
+{
+    start_records_load_auxiliary(n->db->dir, out);
 }
 
 /* A leader that nobody answers knows no leader, although it still has that role. */
@@ -141,40 +148,6 @@ static void programs_run(struct node *n, struct job *job)
 int node_programs(struct node *n, struct program_row **rows, unsigned *count, struct err *e)
 {
     return jobs_list(n, programs_run, (void *)rows, count, e);
-}
-
-static void report_feed_run(struct node *n, struct job *job)
-{
-    struct call *call = (struct call *)job;
-    struct feed_report report;
-
-    if (call_refuse_if_offline(n, call)) {
-        return;
-    }
-    memcpy(&report, call->bytes, sizeof report);
-    feeds_take_report(n, &report);
-    call_answer(call, DUST_OK, NULL, 0, NULL);
-}
-
-int node_report_feed(struct node *n, const struct feed_report *report, struct err *e)
-{
-    struct call_result r = {.data = NULL};
-
-    return jobs_call_bytes(
-        n, report_feed_run, (uint64_t[CALL_ARGS]){0}, report, sizeof *report, REPORT_TIMEOUT_MS, &r, e);
-}
-
-static void feeds_run(struct node *n, struct job *job)
-{
-    struct feed_row *rows = calloc(FEED_ROWS_MAX, sizeof *rows);
-    bool is_open = rows != NULL && n->running && !n->stopping;
-
-    call_answer((struct call *)job, rows != NULL ? DUST_OK : DUST_NOMEM, NULL, is_open ? feeds_list(n, rows) : 0, rows);
-}
-
-int node_feeds(struct node *n, struct feed_row **rows, unsigned *count, struct err *e)
-{
-    return jobs_list(n, feeds_run, (void *)rows, count, e);
 }
 
 static void entries_left_run(struct node *n, struct job *job)

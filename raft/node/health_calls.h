@@ -2,7 +2,6 @@
 #ifndef DUST_RAFT_NODE_HEALTH_CALLS_H
 #define DUST_RAFT_NODE_HEALTH_CALLS_H
 
-#include "raft/health/feeds.h"
 #include "raft/health/programs.h"
 #include "raft/net/health_line.h"
 #include "vfs/util/err.h"
@@ -15,7 +14,8 @@ int node_health(struct node *n, struct health_line **lines, unsigned *count, str
 
 struct member_report {
     struct health_line line; /* its last, of any age. Without one, only the id is set */
-    bool is_current;         /* the line is recent, and `starts` is what it names */
+    bool is_recent;
+    bool is_current; /* the line is recent, and `starts` is what it names */
     bool is_connected;
     struct turn_holder writer; /* only of this member: the oldest */
     struct start_records starts;
@@ -23,6 +23,9 @@ struct member_report {
 
 /* Of each member; while this one is offline, only of itself. The caller frees *reports. */
 int node_reports(struct node *n, struct member_report **reports, unsigned *count, struct err *e);
+
+/* This member's auxiliary records, as their files have them now. */
+void node_load_auxiliary(struct node *n, struct start_records *out);
 
 /* Does another member say that it goes on archiving to this target? */
 bool node_others_archive(struct node *n, const char *url);
@@ -32,10 +35,6 @@ int node_report_program(struct node *n, const struct program_report *report, str
 
 /* As programs_list. The caller frees *rows. */
 int node_programs(struct node *n, struct program_row **rows, unsigned *count, struct err *e);
-
-/* As feeds_take_report and feeds_list. The caller frees *rows. */
-int node_report_feed(struct node *n, const struct feed_report *report, struct err *e);
-int node_feeds(struct node *n, struct feed_row **rows, unsigned *count, struct err *e);
 
 #define NODE_LOG_UNREAD UINT64_MAX
 

@@ -37,7 +37,6 @@
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
-#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/roles.h"
@@ -210,7 +209,6 @@ static void tick_instance(struct node *n)
     }
     read_lease_leader_tick(n);
     throttle_tick(n);
-    http_urls_tick(n);
     slow_disk_tick(n);
     slow_leader_tick(n);
     roles_tick(n);

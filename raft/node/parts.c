@@ -16,7 +16,6 @@
 #include "raft/health/condition.h"
 #include "raft/health/erasure.h"
 #include "raft/health/fast_election.h"
-#include "raft/health/feeds.h"
 #include "raft/health/key_reload.h"
 #include "raft/health/moved_files.h"
 #include "raft/health/programs.h"
@@ -38,7 +37,6 @@
 #include "raft/membership/bootstrap.h"
 #include "raft/membership/change.h"
 #include "raft/membership/divergence.h"
-#include "raft/membership/http_urls.h"
 #include "raft/membership/join.h"
 #include "raft/membership/move.h"
 #include "raft/membership/roles.h"
@@ -128,7 +126,6 @@ static const struct node_events events = {
     X(change, change_new)                                                                                              \
     X(divergence, divergence_new)                                                                                      \
     X(versions, versions_new)                                                                                          \
-    X(http_urls, http_urls_new)                                                                                        \
     X(join, join_new)                                                                                                  \
     X(move, move_new)                                                                                                  \
     X(cluster_status, cluster_status_new)                                                                              \
@@ -137,7 +134,6 @@ static const struct node_events events = {
     X(condition, condition_new)                                                                                        \
     X(erasure, erasure_new)                                                                                            \
     X(fast_election, fast_election_new)                                                                                \
-    X(feeds, feeds_new)                                                                                                \
     X(key_reload, key_reload_new)                                                                                      \
     X(moved_files, moved_files_new)                                                                                    \
     X(programs, programs_new)                                                                                          \

@@ -1,4 +1,6 @@
 """Members learn each other's HTTP address, and forget it again. Also dust_histograms, which /metrics reads."""
+import time
+
 import pytest
 
 from cluster import wait_until
@@ -65,7 +67,7 @@ def test_urls_expire(box):
     wait_for_urls([a], [a, b])
 
 
-def test_urls_spread_without_a_leader(box):
+def test_urls_stay_without_a_leader(box):
     a, b = box.cluster(2)
     c = box.member("c").join(a)
     a.one("SELECT dust_demote(?)", c.id())
@@ -75,8 +77,13 @@ def test_urls_spread_without_a_leader(box):
     for m in (b, c):
         m.sql("PRAGMA dust_consistency=stale")
     wait_until("no leader", lambda: b.one("SELECT dust_leader()") is None)
-    b.name = "moved"
-    wait_for_urls([b, c], [b, c])
+    lifetime_ends = time.monotonic() + 5.5
+
+    def has_outlasted():
+        assert urls(b).get(c.address) == url_of(c) and urls(c).get(b.address) == url_of(b)
+        return time.monotonic() > lifetime_ends
+
+    wait_until("a URL's lifetime has passed", has_outlasted)
 
 
 def test_bad_urls_are_refused(box):
@@ -107,22 +114,3 @@ def test_histograms_agree_with_the_metrics(box):
     for bound, count in zip(bounds[:-1], counts):
         assert (count == counts[-1]) == (metrics["commit_us_max"] < bound)
         assert (2 * count >= counts[-1]) == (metrics["commit_us_p50"] < bound)
-
-
-def test_a_url_is_no_sign_of_leadership(box):
-    """A leader that has stepped down still sends its URL to a standby, which hears nothing else."""
-    a, b = box.cluster(2)
-    c = box.member("c").join(a)
-    a.one("SELECT dust_demote(?)", c.id())
-    box.led_by(a, b, c)
-    wait_for_urls([a], [c])
-    b.kill9()
-
-    def leaderless():
-        a.one("SELECT dust_advertise_http(?)", url_of(a))
-        return c.one("SELECT dust_leader()") is None
-
-    wait_until("the standby knows no leader", leaderless)
-    a.name = "moved"
-    wait_for_urls([a], [c])
-    assert leaderless()

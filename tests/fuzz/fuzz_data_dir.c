@@ -218,9 +218,9 @@ static void check_archives(const uint8_t *data, size_t size)
     free(text);
 }
 
-static bool is_cut_to_fit(const char *text, const char *written, size_t size)
+static bool is_as_written(const char *text, const char *written, size_t size)
 {
-    return text[size - 1] == '\0' && memcmp(text, written, size - 1) == 0;
+    return strnlen(text, size) < size && strcmp(text, written) == 0;
 }
 
 static void compare_status(void *ctx, const struct sync_status *s)
@@ -228,30 +228,26 @@ static void compare_status(void *ctx, const struct sync_status *s)
     const struct sync_status *written = ctx;
 
     check(s->n_files == written->n_files && s->bytes == written->bytes);
-    check(is_cut_to_fit(s->lock, written->lock, sizeof s->lock));
-    check(is_cut_to_fit(s->problem, written->problem, sizeof s->problem));
-    check(is_cut_to_fit(s->costliest, written->costliest, sizeof s->costliest));
-    check(is_cut_to_fit(s->set_aside, written->set_aside, sizeof s->set_aside));
-    check(is_cut_to_fit(s->directories, written->directories, sizeof s->directories));
+    check(is_as_written(s->lock, written->lock, sizeof s->lock));
+    check(is_as_written(s->problem, written->problem, sizeof s->problem));
+    check(is_as_written(s->costliest, written->costliest, sizeof s->costliest));
+    check(is_as_written(s->set_aside, written->set_aside, sizeof s->set_aside));
+    check(is_as_written(s->directories, written->directories, sizeof s->directories));
 }
 
-/* The input is repeated to fill the status of `dust run --files`. Each text that is read ends within its field. */
+/* Any text in the status of `dust run --files` is read as it was written. */
 static void check_sync_status(const uint8_t *data, size_t size)
 {
-    struct sync_status_file file = {.is_open = false};
-    struct sync_status status = {.lock = "app"};
+    struct start_file file = {.is_open = false};
+    struct sync_status status = {.lock = "app", .n_files = size};
 
-    sync_status_write(&file, temp_database, &status); /* only the first call uses the lock's name in a path */
-    check(file.is_open);
-    for (size_t at = 0; size != 0 && at < sizeof status; at += size) {
-        size_t left = sizeof status - at;
-
-        memcpy((uint8_t *)&status + at, data, size < left ? size : left);
-    }
+    memcpy(status.problem, data, size < sizeof status.problem ? size : sizeof status.problem - 1);
+    memcpy(status.set_aside, status.problem, sizeof status.problem / 2);
+    memcpy(status.directories, data, size < sizeof status.directories ? size : sizeof status.directories - 1);
     sync_status_write(&file, temp_database, &status);
     sync_status_visit(temp_database, compare_status, &status);
     check(sync_status_sum(temp_database).n_locks == 1);
-    sync_status_remove(&file, temp_database, "app");
+    start_file_remove(&file);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -2,6 +2,9 @@
 #include "raft/net/health_line.h"
 #include "tests/fuzz/fuzz.h"
 
+#define UNUSED_AT 76
+#define UNUSED_BYTES 32
+
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t *copy = exact_copy(data, size), again[HEALTH_LINE_SIZE];
@@ -12,6 +15,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     note.data_len = (uint32_t)(size - (size != 0));
     for (; health_decode(&note, count, &line); count++) {
         check(health_encode(&line, 1, again).data_len == sizeof again);
+        memset(copy + 1 + count * note.num[0] + UNUSED_AT, 0, UNUSED_BYTES);
         check(memcmp(again, note.data + count * note.num[0], sizeof again) == 0);
     }
     check(count == (note.num[0] >= HEALTH_LINE_SIZE ? note.data_len / note.num[0] : 0));

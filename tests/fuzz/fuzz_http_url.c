@@ -1,16 +1,11 @@
-/* raft/net/http_url: the message that announces a member's HTTP server. The input is the note's data. */
+/* raft/net/http_url: the URL that another member publishes. */
 #include "raft/net/http_url.h"
 #include "tests/fuzz/fuzz.h"
 
-static void check_accepted(const char *url, const uint8_t *data, size_t size)
+static void check_accepted(const uint8_t *data, size_t size)
 {
-    struct note again = http_url_encode(url);
-
-    check(size < HTTP_URL_MAX && again.data_len == size);
-    if (size != 0) {
-        check(memcmp(again.data, data, size) == 0);
-        check(strncmp(url, "http://", 7) == 0 || strncmp(url, "https://", 8) == 0);
-    }
+    check(size > 7 && size < HTTP_URL_MAX);
+    check(memcmp(data, "http://", 7) == 0 || memcmp(data, "https://", 8) == 0);
     for (size_t i = 0; i < size; i++) {
         check(data[i] > ' ' && data[i] < 0x7f && strchr("\"<>\\@?#", data[i]) == NULL);
     }
@@ -19,14 +14,9 @@ static void check_accepted(const char *url, const uint8_t *data, size_t size)
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
     uint8_t *copy = exact_copy(data, size);
-    struct note note = {.data = copy, .data_len = (uint32_t)size};
-    char url[HTTP_URL_MAX];
 
-    memset(url, 0x5a, sizeof url);
-    if (http_url_decode(&note, url)) {
-        check_accepted(url, copy, size);
-    } else {
-        check(size != 0 && all_are(url, 0x5a, sizeof url));
+    if (http_url_is_valid((const char *)copy, size)) {
+        check_accepted(copy, size);
     }
     free(copy);
     return 0;

@@ -87,7 +87,8 @@ def test_failures_of_members_appear(page, servers, tmp_path):
     wait_until("three members are up", lambda: members(page) == healthy)
     assert page.texts("#banner") == []
     page.wait_for("#advice", "has an archive")
-    wait_until("it knows all starts", lambda: len(tool.as_json("sql", "SELECT 1 FROM dust_starts", c.path)) == 3,
+    wait_until("it knows all starts",
+               lambda: len(tool.as_json("sql", "SELECT 1 FROM dust_starts WHERE kind = 'serve'", c.path)) == 3,
                every=0.3)
 
     a.kill9()

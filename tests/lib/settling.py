@@ -19,7 +19,8 @@ PENDING = {
     "members that do not vote yet": "SELECT abs(count(*) - {voters}) FROM dust_members WHERE role = 'voter'",
     "members whose start is not known": """
         SELECT count(*) FROM dust_members WHERE id NOT IN
-            (SELECT member FROM dust_starts WHERE kind != 'job' AND state != 'stopped')""",
+            (SELECT member FROM dust_starts WHERE kind IN ('serve', 'run', 'service', 'lock')
+             AND state != 'stopped')""",
     "locks without one holder": """
         SELECT count(*) FROM dust_starts WHERE kind = 'lock' AND state != 'stopped' AND name NOT IN
             (SELECT name FROM dust_locks WHERE state IN ('held', 'paused'))""",

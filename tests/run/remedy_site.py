@@ -161,7 +161,7 @@ class RemedySite(Site):
         return [holder, *(m for m in self if m is not holder)]
 
     def await_records(self, machine):
-        query = "SELECT count(DISTINCT member) FROM dust_starts WHERE kind != 'job'"
+        query = "SELECT count(DISTINCT member) FROM dust_starts WHERE kind IN ('serve', 'run', 'service', 'lock')"
         wait_until("it knows how all were started", lambda: machine.sql(query) == [[len(self)]], every=0.7)
 
     def add_database(self, machine):

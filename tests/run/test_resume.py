@@ -23,7 +23,7 @@ tar xf before.tar
 """
 HEADS = "SELECT name, head FROM dust_databases WHERE name GLOB '*.db'"
 CHECKSUMS = "find data/ -path 'data/.*' -prune -o -type f -exec md5sum {} + | sort"
-PORTS = "SELECT ports FROM dust_starts"
+PORTS = "SELECT ports FROM dust_starts WHERE kind = 'lock'"
 AFTER_A_COMMIT = "*/databases/files-paused.staged-*[0-9]"
 
 

@@ -1,82 +1,55 @@
 #include "tools/common/sync_status.h"
 
-#include <fcntl.h>
-#include <fnmatch.h>
 #include <stdio.h>
-#include <unistd.h>
+#include <stdlib.h>
+#include <string.h>
 
+#include "raft/identity/start_values.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
-#include "vfs/util/tree.h"
 
-#define SUFFIX ".status"
+/* The members of struct sync_status that are published under their own names. */
+#define NUMBERS(X) X(is_holder) X(wait) X(n_files) X(bytes) X(behind_since_ms)
+#define TEXTS(X) X(problem) X(costliest) X(set_aside)
 
-static const char *path_of(const char *first, const char *lock, char out[DATA_PATH_SIZE])
+#define SET_NUMBER(name) start_values_set_number(values, #name, (long long)status->name);
+#define SET_TEXT(name) start_values_set(values, #name, status->name);
+#define GET_NUMBER(name) status.name = (typeof(status.name))start_number(record.field[START_STATUS], #name);
+#define GET_TEXT(name) start_value(record.field[START_STATUS], #name, status.name, sizeof status.name);
+
+void sync_status_write(struct start_file *file, const char *first, const struct sync_status *status)
 {
-    return data_file(out, DATA_PATH_SIZE, first, SYNC_FILE_PREFIX "%s" SUFFIX, lock);
-}
+    char values[START_VALUES_SIZE] = "";
+    const struct start_record record = {{[START_KIND] = START_SYNC,
+        [START_NAME] = status->lock,
+        [START_FILES] = status->directories,
+        [START_STATUS] = values}};
 
-/* Writes the status to this process's file if it has changed. The first call creates and locks the file. */
-void sync_status_write(struct sync_status_file *file, const char *first, const struct sync_status *status)
-{
-    char path[DATA_PATH_SIZE];
-
-    if (!file->is_open) {
-        /* The lock lasts as long as the descriptor, and shows readers that the writer is alive. */
-        file->fd = ownership_open(path_of(first, status->lock, path), O_RDWR | O_CREAT | O_NOFOLLOW | O_CLOEXEC);
-        file->is_open = file->fd >= 0 && fcntl(file->fd, F_OFD_SETLK, &(struct flock){.l_type = F_WRLCK}) == 0;
-        if (file->fd >= 0 && !file->is_open) {
-            close(file->fd);
-        }
-    }
-    if (file->is_open && memcmp(&file->written, status, sizeof *status) != 0 &&
-        pwrite(file->fd, status, sizeof *status, 0) == sizeof *status) {
-        file->written = *status;
-    }
-}
-
-void sync_status_remove(struct sync_status_file *file, const char *first, const char *lock)
-{
-    if (file->is_open) {
-        unlink(path_of(first, lock, (char[DATA_PATH_SIZE]){0}));
-        close(file->fd);
-        *file = (struct sync_status_file){.is_open = false};
-    }
-}
-
-/* Reads a status file. Returns false unless it is whole, and its writer still holds the lock. */
-static bool read_status(int directory, const char *name, struct sync_status *out)
-{
-    int fd = openat(directory, name, O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC);
-    struct flock lock = {.l_type = F_RDLCK};
-    bool is_read;
-
-    if (fd < 0) {
-        return false;
-    }
-    is_read = fcntl(fd, F_OFD_GETLK, &lock) == 0 && lock.l_type != F_UNLCK && read(fd, out, sizeof *out) == sizeof *out;
-    close(fd);
-
-    /* The file is not trusted to end its strings. */
-    out->lock[sizeof out->lock - 1] = out->problem[sizeof out->problem - 1] = '\0';
-    out->costliest[sizeof out->costliest - 1] = out->set_aside[sizeof out->set_aside - 1] = '\0';
-    out->directories[sizeof out->directories - 1] = '\0';
-    return is_read;
+    NUMBERS(SET_NUMBER)
+    TEXTS(SET_TEXT)
+    (void)start_file_write(file, DATA_DIR(first), &record);
 }
 
 /* Calls `visit` with the status of each running `dust run --files` of this member. */
 void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx)
 {
-    struct dir_reader d = {.stream = opendir(DATA_DIR(first))};
+    struct start_records *records = malloc(sizeof *records);
+    struct start_record record;
     struct sync_status status;
 
-    while (dir_read(&d, true)) {
-        if (fnmatch(SYNC_FILE_PREFIX "*" SUFFIX, d.name, 0) == 0 && read_status(dirfd(d.stream), d.name, &status)) {
+    if (records == NULL) {
+        return;
+    }
+    start_records_load_auxiliary(DATA_DIR(first), records);
+    for (size_t offset = 0; start_records_next(records, &offset, &record);) {
+        if (start_record_has(&record, START_KIND, START_SYNC) && start_record_has(&record, START_STATE, START_ALIVE)) {
+            snprintf(status.lock, sizeof status.lock, "%s", record.field[START_NAME]);
+            snprintf(status.directories, sizeof status.directories, "%s", record.field[START_FILES]);
+            NUMBERS(GET_NUMBER)
+            TEXTS(GET_TEXT)
             visit(ctx, &status);
         }
     }
+    free(records);
 }
 
 static void add_to_summary(void *ctx, const struct sync_status *status)

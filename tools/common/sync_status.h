@@ -1,13 +1,13 @@
 /* sync_status - how `dust run --files` tells this machine's other commands of its state, also when the store cannot be written.
  *
- * There is a file for each lock in the member's data directory. Its writer keeps it locked, so that of a dead process does not count.
- * A reader that meets a write may get a mixture of two states, which only garbles a message. */
+ * Each lock has an auxiliary start record (raft/identity/start_file.h). That of a dead process does not count. */
 #ifndef DUST_TOOLS_COMMON_SYNC_STATUS_H
 #define DUST_TOOLS_COMMON_SYNC_STATUS_H
 
 #include <stdbool.h>
 #include <stdint.h>
 
+#include "raft/identity/start_file.h"
 #include "vfs/format/lock_table.h"
 #include "vfs/util/err.h"
 
@@ -57,16 +57,8 @@ struct sync_summary {
     char directories[SYNC_STATUS_LIST_SIZE];
 };
 
-/* All zeros: closed. */
-struct sync_status_file {
-    bool is_open;
-    int fd;
-    struct sync_status written;
-};
-
 /* `first` is the member's first database. Failures are ignored. */
-void sync_status_write(struct sync_status_file *file, const char *first, const struct sync_status *status);
-void sync_status_remove(struct sync_status_file *file, const char *first, const char *lock);
+void sync_status_write(struct start_file *file, const char *first, const struct sync_status *status);
 
 void sync_status_visit(const char *first, void (*visit)(void *ctx, const struct sync_status *status), void *ctx);
 struct sync_summary sync_status_sum(const char *first);

@@ -79,13 +79,6 @@ static bool take_over_record(const struct start_record *former)
     return true;
 }
 
-static bool is_superseded(const struct start_record *record)
-{
-    bool names_file = strchr(record->field[START_KIND], '/') == NULL && strchr(record->field[START_NAME], '/') == NULL;
-
-    return names_file && start_record_has(record, START_STATE, START_STOPPED) && is_as_own(record, START_PROGRAM);
-}
-
 /* Returns whether this process may write its record. It also deletes the stopped records of the same program under
  * other names. */
 static bool claim_record(void)
@@ -98,8 +91,8 @@ static bool claim_record(void)
     for (size_t offset = 0; start_records_next(&stored, &offset, &record);) {
         if (is_as_own(&record, START_KIND) && is_as_own(&record, START_NAME)) {
             is_free = take_over_record(&record);
-        } else if (is_superseded(&record)) {
-            unlink(start_file_path(DATA_DIR(own.first), &record, (char[DATA_PATH_SIZE]){0}));
+        } else if (is_as_own(&record, START_PROGRAM)) {
+            start_file_remove_if_stopped(DATA_DIR(own.first), &record);
         }
     }
     return is_free;

@@ -84,7 +84,7 @@ static void find_set_aside(struct sync *s, struct sync_status *status)
     }
 }
 
-/* Publishes the current problem, or that there is none, to the log, the status file and the other members. `may_pass`
+/* Publishes the current problem, or that there is none, to the log, the start record and the other members. `may_pass`
  * says that it may end by itself. */
 static void report(struct sync *s, struct reporting *r, enum sync_wait wait, const char *problem, bool may_pass)
 {
@@ -185,7 +185,7 @@ void reporting_holder(struct sync *s, struct reporting *r, struct holder *h)
         h->failure.code == DUST_AGAIN && !h->is_broken);
 }
 
-void reporting_end(struct sync *s, struct reporting *r)
+void reporting_end(struct reporting *r)
 {
-    sync_status_remove(&r->file, s->settings->first, s->settings->lock);
+    start_file_remove(&r->file);
 }

@@ -6,7 +6,7 @@
 
 struct reporting {
     struct sync_status status;
-    struct sync_status_file file;
+    struct start_file file;
     char logged[ERR_TEXT_MAX];
     uint64_t problem_ms, written_ms, costs_ms;
 };
@@ -18,6 +18,6 @@ void reporting_begin_following(struct sync *s, struct reporting *r);
 void reporting_follower(struct sync *s, struct reporting *r, enum sync_wait wait, const char *reason);
 void reporting_holder(struct sync *s, struct reporting *r, struct holder *h);
 
-void reporting_end(struct sync *s, struct reporting *r);
+void reporting_end(struct reporting *r);
 
 #endif

@@ -328,7 +328,7 @@ static void hold(struct worker *w, uint64_t token)
     shared.may_take = false;
     shared.awaited_ms = 0;
     if (is_settled && s->n_directories == 0) {
-        reporting_end(s, &w->reporting);
+        reporting_end(&w->reporting);
     }
 
     /* Following begins afresh, because opening the manifest discards what this holder has not published. */
@@ -367,7 +367,7 @@ static void *work(void *worker)
         if (mode != SYNC_ORDINARY && token == 0) {
             close_all(w);
         } else if (!is_in_use()) {
-            reporting_end(s, &w->reporting);
+            reporting_end(&w->reporting);
             close_all(w);
         } else if (token == 0 || s->store.db == NULL) {
             /* With a token, this only serves to open the store. */
@@ -389,7 +389,7 @@ static void *work(void *worker)
         shared.phase_token = token;
         pause_for(pause_ms);
     }
-    reporting_end(s, &w->reporting);
+    reporting_end(&w->reporting);
     close_all(w);
     free(w);
     return NULL;

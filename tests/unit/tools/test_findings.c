@@ -9,6 +9,7 @@
 #include <cmocka.h>
 
 #include "raft/identity/start_record.h"
+#include "raft/identity/start_values.h"
 #include "tools/doctor/findings.h"
 
 struct fact {
@@ -241,6 +242,26 @@ static void test_a_record_that_is_cut_short(void **state)
     }
 }
 
+static void test_named_values(void **state)
+{
+    static char values[START_VALUES_SIZE], large[START_VALUES_SIZE];
+    char text[32];
+
+    (void)state;
+    assert_true(start_values_set(values, "a", "\"b\":\"1\n\\"));
+    assert_true(start_values_set_number(values, "b", -7));
+    assert_string_equal(start_value(values, "a", text, sizeof text), "\"b\":\"1\n\\");
+    assert_int_equal(start_number(values, "b"), -7);
+    assert_true(start_values_set(values, "a", "x"));
+    memset(large, 'x', sizeof large - 1);
+    assert_false(start_values_set(values, "b", large));
+    assert_string_equal(values, "{\"a\":\"x\",\"b\":\"-7\"}");
+    assert_true(start_values_set(values, "a", NULL));
+    assert_string_equal(values, "{\"b\":\"-7\"}");
+    assert_true(start_values_set_number(values, "b", 0));
+    assert_string_equal(values, "");
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -252,6 +273,7 @@ int main(void)
         cmocka_unit_test(test_flags),
         cmocka_unit_test(test_flags_with_data),
         cmocka_unit_test(test_a_record_that_is_cut_short),
+        cmocka_unit_test(test_named_values),
         cmocka_unit_test(test_speed),
         cmocka_unit_test(test_disks),
         cmocka_unit_test(test_clocks),

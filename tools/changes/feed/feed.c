@@ -24,6 +24,7 @@
 
 #include "tools/archive/upload/source.h"
 #include "tools/changes/feed/catch_up.h"
+#include "tools/changes/feed/feed_status.h"
 #include "tools/changes/feed/state.h"
 #include "tools/common/complain.h"
 #include "tools/common/member_file.h"
@@ -299,16 +300,16 @@ static void report(struct feed *f, sqlite3 **db)
 
 /* Of the reporting thread. */
 struct checkup {
-    struct member_file file;
+    struct feed_status status;
     uint64_t sound_ms; /* when the feed last had no failure */
     uint64_t index;    /* of the feed, */
     uint64_t moved_ms; /* and when that last changed or was the member's */
 };
 
-/* Tells the member whether the feed works, and for how long it has been behind without moving. */
+/* Publishes whether the feed works, and for how long it has been behind without moving. */
 static void report_health(struct feed *f, struct checkup *c, sqlite3 *db, const struct err *failure)
 {
-    struct feed_report r = {.kind = KIND_FEED, .health = {.state = FEED_WORKING}};
+    struct feed_report r = {.kind = START_FEED, .state = "working"};
     uint64_t now = clock_ms(), index = f->needs_after;
     struct node_version head;
     struct err e;
@@ -320,14 +321,12 @@ static void report_health(struct feed *f, struct checkup *c, sqlite3 *db, const 
         c->moved_ms = now;
     }
     c->sound_ms = failure->code == DUST_OK ? now : c->sound_ms;
-    r.health.lag_s = (uint32_t)((now - c->moved_ms) / 1000);
+    r.lag_s = (uint32_t)((now - c->moved_ms) / 1000);
     if (now - c->sound_ms >= FAILING_MS) {
-        r.health.state = FEED_FAILING;
-        snprintf(r.problem, sizeof r.problem, "%.*s", (int)sizeof r.problem - 1, failure->text);
+        r.state = "failing";
+        r.problem = failure->text;
     }
-    if (c->file.f != NULL || member_file_open(&c->file, f->options.member.path, &e) == DUST_OK) {
-        member_api->report_feed(c->file.f, &r);
-    }
+    feed_status_publish(&c->status, f->options.member.path, r);
 }
 
 /* The reporting thread: every REPORT_MS it tells the readers whether there is a leader, and the member how the feed
@@ -360,12 +359,7 @@ static void *run_reporting(void *user)
             report_health(f, &checkup, db, &failure);
         }
     } while (pause_for(f, REPORT_MS));
-
-    /* An empty report tells the member that the feed has ended. */
-    if (checkup.file.f != NULL) {
-        member_api->report_feed(checkup.file.f, &(struct feed_report){.kind = KIND_FEED});
-    }
-    member_file_close(&checkup.file);
+    feed_status_withdraw(&checkup.status);
     sqlite3_close(db);
     return NULL;
 }

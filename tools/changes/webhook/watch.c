@@ -2,6 +2,7 @@
 
 #include <stdio.h>
 
+#include "raft/net/feed_health.h"
 #include "tools/changes/feed/reader.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -48,10 +49,10 @@ static uint32_t measure_lag_s(struct watch *w, const struct election *el)
     return time_us < now_us ? (uint32_t)((now_us - time_us) / 1000000) : 0;
 }
 
-/* Reports the webhook's state and lag to the member, once in REPORT_MS. */
+/* Publishes the webhook's state and lag, once in REPORT_MS. */
 void watch_tick(struct watch *w, const struct election *el)
 {
-    struct feed_report r = {.kind = KIND_WEBHOOK};
+    struct feed_report r = {.kind = START_WEBHOOK};
 
     if (clock_ms() - w->reported_ms < REPORT_MS) {
         return;
@@ -60,20 +61,15 @@ void watch_tick(struct watch *w, const struct election *el)
     if (el->delivered != w->failed_at) { /* another member has delivered */
         watch_note_success(w);
     }
-    r.health.state = el->claim.token != 0 ? FEED_WORKING : FEED_STANDBY;
-    r.health.lag_s = measure_lag_s(w, el);
-    r.health.loss_age_s = w->lost_ms != 0 ? (uint32_t)((clock_ms() - w->lost_ms) / 1000 + 1) : 0;
+    r.state = el->claim.token != 0 ? "working" : "standby";
+    r.lag_s = measure_lag_s(w, el);
+    r.loss_age_s = w->lost_ms != 0 ? (uint32_t)((clock_ms() - w->lost_ms) / 1000 + 1) : 0;
     if (w->failing_ms != 0 && clock_ms() - w->failing_ms >= FAILING_MS) {
-        r.health.state = FEED_FAILING;
-        r.health.cause = w->cause;
-        snprintf(r.problem, sizeof r.problem, "%s", w->problem);
+        r.state = "failing";
+        r.http_status = w->cause >= FEED_CAUSES ? w->cause : 0;
+        r.problem = w->problem;
     }
-    member_api->report_feed(el->claim.file.f, &r);
-}
-
-void watch_finish(const struct election *el)
-{
-    member_api->report_feed(el->claim.file.f, &(struct feed_report){.kind = KIND_WEBHOOK});
+    feed_status_publish(&w->status, w->path, r);
 }
 
 void watch_note_failure(struct watch *w, const struct election *el, uint32_t cause, const struct err *e)
@@ -83,7 +79,7 @@ void watch_note_failure(struct watch *w, const struct election *el, uint32_t cau
     }
     w->failed_at = el->delivered;
     w->cause = cause;
-    snprintf(w->problem, sizeof w->problem, "%.*s", (int)sizeof w->problem - 1, e->text);
+    snprintf(w->problem, sizeof w->problem, "%s", e->text);
 }
 
 void watch_note_success(struct watch *w)

@@ -561,7 +561,7 @@ static int compete(struct webhook *w, struct err *e)
             rv = DUST_OK;
         }
     } while (rv == DUST_OK && pause_for(w, ELECTION_LOOK_MS));
-    watch_finish(&w->election);
+    feed_status_withdraw(&w->watch.status);
     return rv;
 }
 
