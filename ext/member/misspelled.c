@@ -14,7 +14,8 @@
 #define PREFIX "DUST_"
 #define EDITS_MAX 2 /* the largest edit distance at which a known name is suggested */
 
-const char *const service_variables[] = {"DUST_ARCHIVE", "DUST_CHANGES", "DUST_WEBHOOK", "DUST_HTTP", NULL};
+const char *const service_variables[] = {
+    "DUST_ARCHIVE", "DUST_CHANGES", "DUST_WEBHOOK", "DUST_HTTP", "DUST_PROBE", NULL};
 
 /* Is this one of the variables that a container runtime sets? Kubernetes and Docker's links describe a service named
  * dust, or dust-anything, to each container. */

@@ -48,7 +48,7 @@ static enum start_field part_of(const struct flag *flag)
         {"--files-max", START_EXCLUSION_FLAGS}, {"--bind", START_ADDRESS_FLAGS}, {"--advertise", START_ADDRESS_FLAGS},
         {"--join", START_JOIN_FLAGS}, {"--bootstrap-expect", START_JOIN_FLAGS}, {"--health", START_PRIVATE_FLAGS},
         {"--webhook", START_PRIVATE_FLAGS}, {"--keyfile", START_KEY_FLAG}, {"--refetch", LEFT_OUT},
-        {"--config", LEFT_OUT}};
+        {"--config", LEFT_OUT}, {"--probe", START_HTTP_FLAGS}};
 
     for (size_t i = 0; i < sizeof parts / sizeof parts[0]; i++) {
         if (strcmp(flag->name, parts[i].name) == 0) {

@@ -147,7 +147,7 @@ static int prepare_http(void)
     options.log = host_log_of_service;
     options.has_feed = host.plan->has_feed;
     options.patience_ms = is_member(host.first) ? HTTP_PORT_WAIT_MS : 0;
-    return http_start(options);
+    return http_start(options, host.plan->request->probe, host.plan->has_program);
 }
 
 static int tick_http(void)

@@ -1,11 +1,11 @@
-/* http - loads and runs the HTTP server for the host (host.h). Without --http, all of it does nothing. One thread at a time. */
+/* http - loads and runs the servers of --http and --probe for the host (host.h), if it has them. One thread at a time. */
 #ifndef DUST_TOOLS_HTTP_H
 #define DUST_TOOLS_HTTP_H
 
 #include "tools/http/core/module.h"
 
 /* These three return EXIT_OK, or print an error and return its exit code. */
-int http_start(struct http_options options);
+int http_start(struct http_options options, const char *probe, bool has_program);
 int http_attach(const char *path);
 int http_stop(void);
 

@@ -65,5 +65,5 @@ int plan_make(struct plan *plan, const struct request *r)
 
 bool plan_has_services(const struct plan *plan)
 {
-    return plan->archives || plan->has_feed || plan->http.listen != NULL;
+    return plan->archives || plan->has_feed || plan->http.listen != NULL || plan->request->probe != NULL;
 }

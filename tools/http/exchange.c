@@ -99,7 +99,7 @@ static enum MHD_Result send_reply(struct http_request *r)
     }
     reply_header(r, "X-Rqlite-Version", RQLITE_VERSION);
     reply_header(r, "X-Content-Type-Options", "nosniff");
-    if (r->status < MHD_HTTP_MULTIPLE_CHOICES && atomic_load(&r->server->attached)) {
+    if (r->status < MHD_HTTP_MULTIPLE_CHOICES && atomic_load(&r->server->attached) && !server_is_probe(r->server)) {
         reply_header(r, "X-Rqlite-Served-By", r->server->url);
     }
     access_add_headers(r);

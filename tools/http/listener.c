@@ -23,6 +23,7 @@
 
 struct listener {
     struct MHD_Daemon *daemon;
+    bool has_certificate;
 };
 
 /* Converts a socket address to a numeric host and port. */
@@ -58,10 +59,11 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
     struct sockaddr_storage bound;
     socklen_t size = sizeof bound;
     struct endpoint e;
+    bool is_for_local_users = s->users == NULL && !server_is_probe(s);
     int fd, on = 1;
 
     /* The resolved address is checked, because a name does not show whether other machines can reach it. */
-    if (s->users == NULL && !(describe(at->ai_addr, at->ai_addrlen, &e) && endpoint_is_loopback(&e))) {
+    if (is_for_local_users && !(describe(at->ai_addr, at->ai_addrlen, &e) && endpoint_is_loopback(&e))) {
         snprintf(error, HTTP_ERROR_MAX,
             "--http %s is not a loopback address, so anybody who can reach it could read and change the database. "
             "Add --auth FILE, or listen on 127.0.0.1",
@@ -72,25 +74,25 @@ static int listen_at(struct server *s, const struct addrinfo *at, char error[HTT
     if (fd < 0 || setsockopt(fd, SOL_SOCKET, SO_REUSEADDR, &on, sizeof on) != 0 ||
         !bind_with_retries(fd, at, s->options.patience_ms) || listen(fd, SOMAXCONN) != 0 ||
         getsockname(fd, (struct sockaddr *)&bound, &size) != 0 || !describe((struct sockaddr *)&bound, size, &e)) {
-        snprintf(error, HTTP_ERROR_MAX, "--http: cannot listen on %s: %s. Choose another address or port",
+        snprintf(error, HTTP_ERROR_MAX, "%s: cannot listen on %s: %s. Choose another address or port", server_flag(s),
             s->options.listen, strerror(errno));
         fd_close(fd);
         return -1;
     }
-    s->socket_owners = s->users == NULL ? socket_owners_new(fd) : NULL;
-    if (s->users == NULL && s->socket_owners == NULL) {
+    s->socket_owners = is_for_local_users ? socket_owners_new(fd) : NULL;
+    if (is_for_local_users && s->socket_owners == NULL) {
         snprintf(error, HTTP_ERROR_MAX, "out of memory");
         fd_close(fd);
         return -1;
     }
     endpoint_format(&e, s->bound, sizeof s->bound);
-    if (s->options.cert == NULL && !endpoint_is_loopback(&e)) {
+    if (s->options.cert == NULL && s->users != NULL && !endpoint_is_loopback(&e)) {
         server_log(s, "warning: HTTP passwords and data cross the network unencrypted. Add --http-cert and --http-key");
     }
     return fd;
 }
 
-/* Resolves --http, and listens there. A name with several addresses gets its first IPv4 address, as the members' own
+/* Resolves the address, and listens there. A name with several addresses gets its first IPv4 address, as the members' own
  * addresses do. */
 static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
 {
@@ -100,14 +102,15 @@ static int open_socket(struct server *s, char error[HTTP_ERROR_MAX])
     int rv;
 
     if (!endpoint_parse(s->options.listen, &e) || e.scheme != NULL || e.port < 0) {
-        snprintf(error, HTTP_ERROR_MAX, "--http: \"%.300s\" is not HOST:PORT, such as 127.0.0.1:4001 or [::1]:4001",
-            s->options.listen);
+        snprintf(error, HTTP_ERROR_MAX, "%s: \"%.300s\" is not HOST:PORT, such as 127.0.0.1:4001 or [::1]:4001",
+            server_flag(s), s->options.listen);
         return -1;
     }
     snprintf(port, sizeof port, "%d", e.port);
     rv = getaddrinfo(e.host[0] != '\0' ? e.host : "0.0.0.0", port, &hints, &found);
     if (rv != 0) {
-        snprintf(error, HTTP_ERROR_MAX, "--http: cannot resolve %s: %s. Check the name", e.host, gai_strerror(rv));
+        snprintf(error, HTTP_ERROR_MAX, "%s: cannot resolve %s: %s. Check the name", server_flag(s), e.host,
+            gai_strerror(rv));
         return -1;
     }
     for (chosen = found; chosen->ai_family != AF_INET && chosen->ai_next != NULL;) {
@@ -166,7 +169,8 @@ struct listener *listener_start(struct server *s, char error[HTTP_ERROR_MAX])
         snprintf(error, HTTP_ERROR_MAX, "out of memory");
         return NULL;
     }
-    if (s->options.cert == NULL || certificate_load(s, error)) {
+    l->has_certificate = s->options.cert != NULL;
+    if (!l->has_certificate || certificate_load(s, error)) {
         fd = open_socket(s, error);
     }
     if (fd >= 0) {
@@ -189,6 +193,8 @@ void listener_stop(struct listener *l)
     if (l->daemon != NULL) {
         MHD_stop_daemon(l->daemon);
     }
-    certificate_free();
+    if (l->has_certificate) {
+        certificate_free();
+    }
     free(l);
 }

@@ -35,7 +35,7 @@ static void stop(struct server *s)
     atomic_store(&s->stopping, true);
 
     /* With `stopping` set, this withdraws the URL, so that the other members no longer send clients here. */
-    if (atomic_load(&s->attached)) {
+    if (atomic_load(&s->attached) && !server_is_probe(s)) {
         cluster_announce(s);
     }
 
@@ -162,6 +162,11 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
 
     snprintf(s->path, sizeof s->path, "%s", path);
     data_dir(s->dir, sizeof s->dir, s->path);
+    if (server_is_probe(s)) {
+        atomic_store(&s->attached, true);
+        server_log(s, "probe at http://%s/, metrics at http://%s/metrics", s->bound, s->bound);
+        return true;
+    }
     session = session_take_for_server(&s->first, SESSION_OWN, LEVEL_STALE, error);
     if (session == NULL) {
         return false;

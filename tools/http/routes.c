@@ -21,7 +21,7 @@
 #include "tools/http/databases/database_pool.h"
 #include "tools/http/databases/databases.h"
 
-enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8, PUT = 16 };
+enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8, PUT = 16, OPTIONS = 32 };
 
 enum {
     PREFIX = 1,    /* anything may follow the path */
@@ -31,7 +31,8 @@ enum {
     NAMED = 16,    /* a database's name may come before the path, and the handler gets that database */
     TABLES = 32,   /* it uses the database's content */
     MANAGES = 64,  /* a name must come before the path, and the handler looks for that database itself */
-    OPEN = 128,    /* without a users file, any local user gets an answer, but one that holds no data */
+    OPEN =
+        128, /* without a users file, any local user gets an answer, but one that holds no data. --probe has it too */
     DATA = NAMED | TABLES
 };
 
@@ -44,6 +45,17 @@ struct route {
 static void ping(struct http_request *r)
 {
     reply_bytes(r, MHD_HTTP_OK, TYPE_TEXT, "pong", 4);
+}
+
+static void answer_probe(struct http_request *r)
+{
+    const struct server *s = r->server;
+    struct probe_answer answer = s->options.probe(atomic_load(&s->attached) ? s->path : NULL);
+    char line[HTTP_ERROR_MAX];
+
+    snprintf(line, sizeof line, "%s\n", answer.line);
+    reply_bytes(r, answer.is_serving ? MHD_HTTP_OK : MHD_HTTP_SERVICE_UNAVAILABLE, TYPE_TEXT, line, strlen(line));
+    reply_header(r, MHD_HTTP_HEADER_CACHE_CONTROL, "no-store");
 }
 
 /* Redirects to the console. The location is relative, so it stays under a proxy's prefix. */
@@ -81,6 +93,10 @@ static const struct route routes[] = {
     {"/console", GET | HEAD, 0, 0, to_console},
     {"/", GET | HEAD, 0, 0, to_console},
     {"/ping", GET, 0, OPEN, ping},
+    {"/livez", GET, 0, OPEN, ping},
+
+    /* Only --probe gets as far as this one. HAProxy asks with OPTIONS unless it is told otherwise. */
+    {"/", GET | HEAD | OPTIONS, 0, EARLY | OPEN, answer_probe},
 };
 #define N_ROUTES (sizeof routes / sizeof routes[0])
 
@@ -91,6 +107,10 @@ _Static_assert(N_ROUTES < STATS_ROUTES, "raise STATS_ROUTES");
 static const struct route *find_named(const struct http_request *r, size_t *name_size)
 {
     size_t size = strlen(r->path);
+
+    if (server_is_probe(r->server)) {
+        return NULL;
+    }
 
     /* The decoded path ends at a NUL, so it is not what the client has asked for. */
     if (r->path[0] != '/' || memmem(r->target, strcspn(r->target, "?"), "%00", 3) != NULL) {
@@ -108,11 +128,16 @@ static const struct route *find_named(const struct http_request *r, size_t *name
 }
 
 /* Finds the route of a path without a database's name, or returns NULL. */
-static const struct route *find(const char *path)
+static const struct route *find(const struct http_request *r)
 {
+    const char *path = r->path;
+
     for (const struct route *route = routes; route < routes + N_ROUTES; route++) {
         size_t n = strlen(route->path);
 
+        if (server_is_probe(r->server) && (route->flags & OPEN) == 0) {
+            continue;
+        }
         if (strncmp(path, route->path, n) == 0 && (path[n] == '\0' || (route->flags & PREFIX) != 0)) {
             return (route->flags & MANAGES) == 0 ? route : NULL;
         }
@@ -123,14 +148,14 @@ static const struct route *find(const char *path)
 bool routes_is_for_events(const struct http_request *r)
 {
     size_t name_size;
-    const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r->path);
+    const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r);
 
     return route != NULL && route->handler == changes_get;
 }
 
 static unsigned method_of(const struct http_request *r)
 {
-    static const char *const names[] = {"GET", "POST", "DELETE", "HEAD", "PUT"};
+    static const char *const names[] = {"GET", "POST", "DELETE", "HEAD", "PUT", "OPTIONS"};
 
     for (unsigned i = 0; i < sizeof names / sizeof names[0]; i++) {
         if (strcmp(r->method, names[i]) == 0) {
@@ -186,12 +211,25 @@ static bool precedes_login(const struct route *route, const struct http_request 
            (route->permissions & ~r->permissions) != 0;
 }
 
+/* A load balancer has no login, and may send any Host. So --probe checks neither, and answers everybody as a stranger. */
+static void admit_to_probe(const struct route *route, struct http_request *r)
+{
+    r->is_stranger = true;
+    if (route == NULL) {
+        reply_empty(r, MHD_HTTP_NOT_FOUND);
+    } else if ((method_of(r) & route->methods) == 0) {
+        reply_empty(r, MHD_HTTP_METHOD_NOT_ALLOWED);
+    } else {
+        (void)params_check(r);
+    }
+}
+
 /* Finds a request's route, and makes the checks that come before its body: readiness, origin, parameters and
  * permissions. */
 const struct route *routes_admit(struct http_request *r)
 {
     size_t name_size = 0;
-    const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r->path);
+    const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r);
     bool early = route != NULL && named == NULL && (route->flags & EARLY) != 0;
 
     /* /ping shows that the process is alive, so it is answered while the member is still starting. */
@@ -201,6 +239,10 @@ const struct route *routes_admit(struct http_request *r)
     if ((!early && !atomic_load(&r->server->attached)) || atomic_load(&r->server->stopping)) {
         reply_error(r, MHD_HTTP_SERVICE_UNAVAILABLE, "store not ready: the member is %s",
             atomic_load(&r->server->stopping) ? "stopping" : MEMBER_STARTING);
+        return route;
+    }
+    if (server_is_probe(r->server)) {
+        admit_to_probe(route, r);
         return route;
     }
     access_log_in(r);

@@ -303,6 +303,9 @@ static const char *flag_that_needs_member(const struct plan *host)
     if (host->http.listen != NULL) {
         return "--http";
     }
+    if (host->request->probe != NULL) {
+        return "--probe";
+    }
     if (host->has_feed) {
         return host->request->changes ? "--changes" : "--webhook";
     }

@@ -21,6 +21,7 @@
 #include "tools/dust/host.h"
 #include "tools/dust/member_state.h"
 #include "tools/dust/own_start.h"
+#include "tools/dust/probe.h"
 #include "tools/dust/promotion.h"
 #include "tools/dust/service_manager.h"
 #include "tools/file_replication/kept_edits.h"
@@ -111,6 +112,10 @@ static void report(struct loop *l, enum program_state state)
 {
     int rv;
 
+    /* That a program with a lock runs is noted by keep_lock, with the deadline. */
+    if (state != PROGRAM_RUNNING || l->claim.name == NULL) {
+        probe_note_program(state, UINT64_MAX);
+    }
     if (l->claim.file.f == NULL || (state == l->report.state && clock_ms() - l->reported_ms < CLAIM_RENEW_MS / 2)) {
         return;
     }
@@ -665,6 +670,7 @@ static void keep_lock(struct loop *l, struct run *run)
 
         member_api->set_lock_expiry(l->claim.file.f, l->claim.token, deadline.stop_ms);
         launcher_set_deadline(l->settings.launcher, deadline);
+        probe_note_program(l->report.state, deadline.stop_ms);
     }
     run->is_lost = news == CLAIM_LOST;
     if (news == CLAIM_ASKED_TO_MOVE && run->kill_ms == 0) {

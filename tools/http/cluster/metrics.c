@@ -578,7 +578,7 @@ static void write_page(FILE *f, const struct server *server, struct view *v)
     write_feed(f, v);
     write_webhook(f, v->feeds);
     write_findings(f, server, v);
-    write_server(f, server);
+    write_server(f, server->options.counted != NULL ? server->options.counted : server);
 }
 
 /* Answers GET /metrics with the page for Prometheus, which is built in memory first. */

@@ -1,6 +1,6 @@
 /* module - what `dust serve` and the HTTP server know of each other.
  *
- * The server is a library of its own, libdust-http.so, which the command loads only for --http. The rest of the command
+ * The server is a library of its own, libdust-http.so, which the command loads only for --http and --probe. The rest of the command
  * therefore runs without libmicrohttpd and json-c. The library uses the command's copy of SQLite.
  *
  *   start ──▶ listening, and answering 503 ──attach──▶ serving ──stop──▶ gone
@@ -19,6 +19,12 @@
 #define HTTP_ERROR_MAX 1024
 
 struct findings;
+struct server;
+
+struct probe_answer {
+    bool is_serving;
+    const char *line; /* a constant, which anybody may read */
+};
 
 /* The strings are borrowed, and NULL if not given. */
 struct http_options {
@@ -41,9 +47,14 @@ struct http_options {
 
     /* Adds the doctor's findings about files (tools/dust/examination.h). Any thread. */
     void (*examine_files)(const char *path, const char *first, int64_t member, struct findings *out);
-};
 
-struct server;
+    /* Makes this the server of --probe, which has only the routes that hold no data, and takes every client for a stranger.
+     * `first` is NULL until the member is open. Any thread. */
+    struct probe_answer (*probe)(const char *first);
+
+    /* For that: the server of --http, whose requests /metrics then counts, or NULL. It is stopped later. */
+    const struct server *counted;
+};
 
 struct http_module {
     const char *version; /* of dust; it has to be the command's */
@@ -54,7 +65,7 @@ struct http_module {
     /* The member at this absolute path is open. Returns false, as above, if it cannot be served. */
     bool (*attach)(struct server *s, const char *path, char error[HTTP_ERROR_MAX]);
 
-    /* Called about once a second while serving. */
+    /* Called about once a second while serving, but not for a probe. */
     void (*tick)(struct server *s);
 
     /* Reads the users and the certificate again. What cannot be used is logged, and stays as it was. */

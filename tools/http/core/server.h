@@ -39,6 +39,17 @@ struct server {
     struct listener *listener;
 };
 
+static inline bool server_is_probe(const struct server *s)
+{
+    return s->options.probe != NULL;
+}
+
+/* The flag that has started the server. */
+static inline const char *server_flag(const struct server *s)
+{
+    return server_is_probe(s) ? "--probe" : "--http";
+}
+
 /* Writes one line to the command's log. Any thread. */
 void server_log(const struct server *s, const char *format, ...) __attribute__((format(printf, 2, 3)));
 
