@@ -147,3 +147,23 @@ def test_the_holder_is_upgraded_first_and_killed_again(box, way, has_archive):
             site.kill_and_start_upgraded(machine)
             site.kill_and_start_upgraded(machine)
         site.assert_nothing_is_lost()
+
+
+def test_the_doctors_of_both_releases_warn_of_nothing_new(box):
+    """The upgraded members have auxiliary start records, which 0.8.0 must not take for services."""
+    with Upgrade(box, [*DATA, "--changes"], has_archive=False) as site:
+        def warnings(m):
+            found = json.loads(m.attempt(m.command, "doctor", "--json", "data").stdout)
+            return {f["check"] for f in found if f["level"] != "advice"} - {"versions"}
+
+        holder = site.begin()
+        for machine in site.besides(holder):
+            machine.stop()
+            site.start(machine, DUST)
+            site.await_voters()
+            query = "SELECT 1 FROM dust_starts WHERE kind IN ('feed', 'files') AND member = dust_id()"
+            wait_until("it publishes", lambda: len(json.loads(
+                machine.output_of(DUST, "sql", "--json", query, "data") or "[]")) == 2)
+            for m in site:
+                wait_until(m.name + " has no warning", lambda: warnings(m) == set(), every=0.5)
+        assert "ignored" not in "".join(m.log() for m in site)
