@@ -7,6 +7,7 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/stat.h>
 #include <time.h>
 #include <unistd.h>
 
@@ -88,11 +89,35 @@ static bool has_room_in_log(void)
     return has_room_in_log();
 }
 
+/* systemd's variable names the journal by device and inode. It is inherited by processes whose stderr is something else. */
+static bool is_stderr_the_journal(void)
+{
+    const char *stream = getenv("JOURNAL_STREAM");
+    char own[48];
+    struct stat st;
+
+    if (stream == NULL || fstat(STDERR_FILENO, &st) != 0) {
+        return false;
+    }
+    snprintf(own, sizeof own, "%llu:%llu", (unsigned long long)st.st_dev, (unsigned long long)st.st_ino);
+    return strcmp(stream, own) == 0;
+}
+
+/* The journal takes a line's priority from its beginning, and removes that. */
+static const char *priority_of(enum log_level level)
+{
+    if (level == LOG_LEVEL_INFO || !is_stderr_the_journal()) {
+        return "";
+    }
+    return level == LOG_LEVEL_ERROR ? "<3>" : "<4>";
+}
+
 /* Prints one message to stderr, as JSON or as a line after `prefix`. */
 static __attribute__((format(printf, 3, 0))) void print_to_log(
     const char *prefix, enum log_level level, const char *fmt, va_list ap)
 {
     char *text, *printable = NULL;
+    const char *message;
 
     if (keeps_log && !has_room_in_log()) {
         return;
@@ -101,15 +126,14 @@ static __attribute__((format(printf, 3, 0))) void print_to_log(
         text = NULL;
     }
     strip_extension_prefix(text);
+    message = text != NULL ? text : "error: out of memory";
+    level = take_level(&message, level);
     if (json_log_is_on()) {
-        const char *message = text != NULL ? text : "error: out of memory";
-
-        level = take_level(&message, level);
-        json_log_print(level, message);
+        json_log_print(priority_of(level), level, message);
     } else {
         /* The text may come from a user or another member, and must not control the terminal. */
         printable = text != NULL ? text_printable(text, strlen(text), stderr) : NULL;
-        fprintf(stderr, "%s%s\n", prefix, printable != NULL ? printable : "out of memory");
+        fprintf(stderr, "%s%s%s\n", priority_of(level), prefix, printable != NULL ? printable : "out of memory");
     }
     free(printable);
     free(text);

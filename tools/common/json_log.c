@@ -23,7 +23,7 @@ bool json_log_is_on(void)
     return is_on;
 }
 
-void json_log_print(enum log_level level, const char *text)
+void json_log_print(const char *prefix, enum log_level level, const char *text)
 {
     static const char *const names[] = {"info", "warning", "error"};
     struct timespec now;
@@ -33,7 +33,7 @@ void json_log_print(enum log_level level, const char *text)
     clock_gettime(CLOCK_REALTIME, &now);
     utc_text(now.tv_sec, (uint64_t)now.tv_nsec, 3, when);
     flockfile(stderr);
-    fprintf(stderr, "{\"time\": \"%s\", \"level\": \"%s\", \"message\": ", when, names[level]);
+    fprintf(stderr, "%s{\"time\": \"%s\", \"level\": \"%s\", \"message\": ", prefix, when, names[level]);
     text_print_json(stderr, text, (int)strlen(text));
     fputs("}\n", stderr);
     funlockfile(stderr);

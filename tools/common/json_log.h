@@ -10,7 +10,7 @@
 void json_log_turn_on(void);
 bool json_log_is_on(void);
 
-/* Prints one object on stderr. Any thread. */
-void json_log_print(enum log_level level, const char *text);
+/* Prints one object on stderr, after `prefix`. Any thread. */
+void json_log_print(const char *prefix, enum log_level level, const char *text);
 
 #endif
