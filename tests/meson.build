@@ -64,6 +64,16 @@ foreach name : ['findings', 'json']
   )
 endforeach
 
+test('alert',
+  executable('test_alert', 'unit/tools/test_alert.c', alert_rules,
+    include_directories: root,
+    link_with: [dustdoctor, dustcommon, layers],
+    dependencies: [cmocka, sqlite3],
+  ),
+  suite: 'unit',
+  timeout: 300,
+)
+
 # The linker drops the functions of hand_out.c that the test does not reach, and with them the rest of the command.
 test('hand_out',
   executable('test_hand_out', 'unit/tools/test_hand_out.c', '../tools/pause/hand_out.c', '../tools/dust/query.c',

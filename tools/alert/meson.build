@@ -1,2 +1,3 @@
 # `dust doctor --alert`.
-alert_sources = files('target.c')
+alert_rules = files('decision.c', 'failovers.c', 'notice.c', 'problems.c')
+alert_sources = alert_rules + files('looks.c', 'survey.c', 'target.c', 'watch.c')

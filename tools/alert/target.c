@@ -12,8 +12,10 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/short_command.h"
 #include "tools/dust/stop.h"
+#include "vfs/util/clock.h"
 
 #define EXAMPLE "https://ntfy.sh/TOPIC"
+#define STOP_GRACE_MS 2000U /* a delivery that is cut off may be made twice */
 #define OWN_VARIABLES 5
 
 static const struct {
@@ -43,7 +45,7 @@ struct letter {
 static bool is_cancelled(const void *unused)
 {
     (void)unused;
-    return stop_requested() != 0;
+    return stop_requested() != 0 && clock_ms() - stop_requested_ms() > STOP_GRACE_MS;
 }
 
 /* ---- a URL ---- */
@@ -151,7 +153,8 @@ static char **make_environment(const struct letter *l)
 
     /* A command that asks the doctor must not become a watcher itself. */
     for (size_t i = 0; i < n; i++) {
-        bool is_left_out = strncmp(environ[i], "DUST_ALERT=", strlen("DUST_ALERT=")) == 0;
+        bool is_left_out = strncmp(environ[i], "DUST_ALERT=", strlen("DUST_ALERT=")) == 0 ||
+                           strncmp(environ[i], "LIBDUST_ALERT_", strlen("LIBDUST_ALERT_")) == 0;
 
         for (size_t k = 0; k < OWN_VARIABLES && list[k] != NULL; k++) {
             is_left_out |= strncmp(environ[i], list[k], strcspn(list[k], "=") + 1) == 0;
@@ -194,6 +197,11 @@ const char *alert_machine(void)
     static struct utsname names;
 
     return uname(&names) == 0 ? names.nodename : "unknown";
+}
+
+const char *alert_kind_name(enum alert_kind kind)
+{
+    return kinds[kind].name;
 }
 
 const char *alert_application(const struct request *r)

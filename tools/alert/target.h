@@ -27,6 +27,7 @@ int alert_send_test(const char *target, const char *application);
 const char *alert_application(const struct request *r);
 
 const char *alert_machine(void);
+const char *alert_kind_name(enum alert_kind kind);
 
 /* It takes at most ALERT_DELIVERY_MS. */
 bool alert_deliver(const char *application, enum alert_kind kind, const char *text, char why[ERR_TEXT_MAX]);

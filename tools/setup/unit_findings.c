@@ -2,8 +2,12 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/alert/looks.h"
 #include "tools/alert/target.h"
+#include "tools/alert/watch.h"
+#include "tools/common/complain.h"
 #include "tools/doctor/finding_list.h"
+#include "tools/dust/flags.h"
 #include "tools/dust/subcommands.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/subcommands.h"
@@ -31,11 +35,16 @@ static void check_drop_in(void *findings, const struct unit *u)
 
 int run_doctor_with_units(struct request *r)
 {
+    bool is_look = getenv(ALERT_LOOK_VARIABLE) != NULL, answers_once = r->json || r->accepts;
     struct findings found = {.n = 0};
 
-    if (r->alert != NULL && getenv(ALERT_TEST_VARIABLE) != NULL) {
-        return alert_send_test(r->alert, alert_application(r));
+    /* The variable alone does not keep a script from asking once. */
+    if (answers_once && flags_given(r, "--alert") != NULL) {
+        return complain(EXIT_USAGE, "--alert keeps watching, so it does not go with --json or --accept. Leave one out");
+    }
+    if (r->alert != NULL && !answers_once && !is_look) {
+        return getenv(ALERT_TEST_VARIABLE) != NULL ? alert_send_test(r->alert, alert_application(r)) : alert_watch(r);
     }
     units_visit_set_up(check_drop_in, &found);
-    return run_doctor(r, found);
+    return is_look ? looks_print_one(r, found) : run_doctor(r, found);
 }
