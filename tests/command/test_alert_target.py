@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from alert_receiver import SECRET, Receiver
-from cluster import DUST, address, child_env
+from cluster import DUST, address, child_env, wait_until
 from services import Service
 from tool import run
 
@@ -77,19 +77,22 @@ def test_a_second_watcher_and_contradicting_flags_are_refused(box):
 @pytest.mark.parametrize("log_format", ["text", "json"])
 @pytest.mark.parametrize("is_journal", [True, False], ids=["journal", "file"])
 def test_only_the_journal_gets_priorities(box, log_format, is_journal):
-    """The library warns of the misspelled variable, and the command cannot start the program."""
-    with open(box.path("log"), "w+") as log:
+    """The command warns of a misspelled variable. The library and the archiver each have an error."""
+    own, path = address(), Path(box.path("log"))
+    Path(box.path("file")).touch()
+    with path.open("w") as log:
         stat = os.fstat(log.fileno())
         env = {"JOURNAL_STREAM": f"{stat.st_dev}:{stat.st_ino + (not is_journal)}", "DUST_ELECTON": "1"}
-        flags = ["--db", box.path("a.db"), "--bind", address(), "--log-format", log_format]
-        for more in ["--lock", "app", "--", "true"], ["--", box.path("missing")]:
-            subprocess.run([DUST, "run", *flags, *more], env=child_env(env), stderr=log, timeout=100)
-        log.seek(0)
-        lines = log.read().splitlines()
-
-    def priority(text):
-        line = next(line for line in lines if text in line)
-        return line[:3] if line.startswith("<") else ""
-
-    assert [priority(text) for text in ("DUST_ELECTON", "missing", "lock app")] == \
-        (["<4>", "<3>", ""] if is_journal else ["", "", ""])
+        serve = subprocess.Popen([DUST, "serve", box.path("a.db"), "--bind", own, "--keyfile", box.make_key("a.key"),
+                                  "--archive", "file://" + box.path("file/archive"), "--log-format", log_format],
+                                 env=child_env(env), stderr=log)
+    try:
+        Service(box, "serve", box.path("b.db"), "--bind", address(), "--join", own, "--keyfile", box.make_key("b.key"))
+        texts = "DUST_ELECTON", "ignored a message", "Not a directory", "leader: member"
+        wait_until("it has logged them all", lambda: all(text in path.read_text() for text in texts), 60)
+    finally:
+        serve.kill()
+        serve.wait()
+    lines = [next(line for line in path.read_text().splitlines() if text in line) for text in texts]
+    priorities = [line[:3] if line.startswith("<") else "" for line in lines]
+    assert priorities == (["<4>", "<3>", "<3>", ""] if is_journal else 4 * [""]), lines
