@@ -17,7 +17,7 @@ class Request:
     def in_ntfy(self, header):
         """ntfy fills a header's template with the fields of the body."""
         assert self.headers["X-Template"] == "yes"
-        return re.sub(r"{{\.(\w+)}}", lambda found: self.fields[found[1]], self.headers[header])
+        return re.sub(r"{{\.(\w+)}}", lambda found: str(self.fields[found[1]]), self.headers[header])
 
 
 class Receiver(ThreadingHTTPServer):
@@ -43,6 +43,8 @@ class Receiver(ThreadingHTTPServer):
 
 
 class Handler(BaseHTTPRequestHandler):
+    server: Receiver
+
     def do_POST(self):
         request = Request(self.path, self.headers, self.rfile.read(int(self.headers["Content-Length"])))
         status = self.server.status

@@ -1,6 +1,7 @@
 """What the operator is told of real incidents. Each waits for the 30 s of an alert, and for those of its all-clear."""
 import os
 import signal
+import subprocess
 import time
 
 import pytest
@@ -116,6 +117,32 @@ def test_single_member_that_hangs_and_a_restart_of_its_watcher(box, receiver):
         only.watch(receiver.url)
         os.kill(only.process.pid, signal.SIGCONT)
         ends_with(receiver, site, "alert")
+
+
+def test_full_disk_and_a_restart_of_the_watcher(box, small_disk, receiver):
+    filler = small_disk("m0", 200, 1) + "/filler"
+    with AlertSite(box, 1) as site:
+        only = site.form()
+        site.watch(receiver.url)
+        subprocess.run(["dd", "if=/dev/zero", f"of={filler}", "bs=1M", "count=200"], capture_output=True)
+        assert "full" in receiver.gets("alert")["message"]
+        only.watcher.p.terminate()
+        assert only.watcher.p.wait(30) == 0
+        only.watch(receiver.url)
+        time.sleep(LONGER_THAN_AN_ALERT_S)
+        os.unlink(filler)
+        ends_with(receiver, site, "alert")
+
+
+def test_the_all_clear_comes_although_the_sender_is_gone(site, receiver):
+    site.form()
+    site.watch(receiver.url)
+    down = site.besides(site.holder)[0].power_off()
+    receiver.gets("alert")
+    sender, = wait_until("it logs that", lambda: [m for m in site if "sent the alert" in m.watcher_log()], 30)
+    sender.watcher.p.kill()
+    down.start().watch(receiver.url)
+    ends_with(receiver, site, "alert")
 
 
 def test_transfers_a_rolling_restart_and_a_long_pause_send_nothing(site, receiver, tmp_path):

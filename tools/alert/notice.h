@@ -3,6 +3,8 @@
 #ifndef DUST_TOOLS_ALERT_NOTICE_H
 #define DUST_TOOLS_ALERT_NOTICE_H
 
+#include <stdbool.h>
+
 #include "raft/identity/start_values.h"
 #include "raft/net/roster.h"
 #include "raft/util/address.h"
