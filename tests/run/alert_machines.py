@@ -27,5 +27,8 @@ class AlertSite(PauseSite):
     def watch(self, target):
         for machine in self:
             machine.watch(target)
-        query = "SELECT count(*) FROM dust_starts WHERE kind = 'alert' AND status LIKE '%member_0%'"
-        wait_until("the watchers know each other", lambda: all(m.rows(query) == [[len(self)]] for m in self), 60, 0.5)
+
+        # A watcher's values list each member as "ID IS_VOTER HAS_WATCHER ADDRESS".
+        query = """SELECT count(*) FROM dust_starts s, json_each(nullif(s.status, '')) v
+                   WHERE s.kind = 'alert' AND v.key GLOB 'member_*' AND v.value GLOB '* 1 1 *'"""
+        wait_until("the watchers know each other", lambda: self[0].rows(query) == [[len(self) ** 2]], 60, 0.5)
