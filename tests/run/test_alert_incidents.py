@@ -131,6 +131,8 @@ def test_full_disk_and_a_restart_of_the_watcher(box, small_disk, receiver):
         only.watch(receiver.url)
         time.sleep(LONGER_THAN_AN_ALERT_S)
         os.unlink(filler)
+        only.stop()  # or the doctor would warn of the program's restarts for ten minutes
+        only.start()
         ends_with(receiver, site, "alert")
 
 

@@ -358,11 +358,18 @@ static const struct alert_message *act_alone(struct watcher *w, const struct sur
 {
     struct ledger *l = &w->notice.ledger;
     struct lone_alert *lone = &w->notice.lone;
+    uint64_t patience = patience_ms(w, s);
 
     if (w->unspoken_ms == 0 || does_cluster_speak(w, s)) {
         w->unspoken_ms = s->now_ms;
     }
-    if (s->now_ms - w->unspoken_ms < patience_ms(w, s)) {
+    if (s->now_ms - w->unspoken_ms < patience) {
+        w->deferred_ms = patience > LASTING_MS ? s->now_ms : w->deferred_ms;
+        return NULL;
+    }
+
+    /* A member that starts again puts its watcher ahead of the others, a moment before the cluster has a leader. */
+    if (w->deferred_ms != 0 && s->now_ms - w->deferred_ms < LASTING_MS) {
         return NULL;
     }
     if (!lone->exists) {

@@ -63,6 +63,7 @@ struct watcher {
     struct failovers failovers;
     uint64_t in_touch_ms, out_of_touch_ms; /* since when; one of them is 0 */
     uint64_t unspoken_ms;                  /* since when the cluster cannot speak for itself either, or 0 */
+    uint64_t deferred_ms;                  /* when it last left the alert to another watcher */
     uint64_t claimed_ms, retry_ms;
     unsigned n_failures;
     bool has_decided; /* in this turn */

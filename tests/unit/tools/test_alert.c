@@ -289,7 +289,12 @@ static const char *every_run_dies(void)
     for (unsigned i = 0; i < world.n; i++) {
         fail_machine(i, false);
     }
-    pass(90 + below(200));
+    pass(90 + below(180));
+
+    /* One member starts before the others. */
+    world.machines[world.holder].is_member_down = false;
+    pass(10);
+    world.machines[world.holder].is_member_down = true;
     return "AC";
 }
 
