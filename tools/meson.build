@@ -12,7 +12,6 @@ subdir('backup')
 subdir('pause')
 subdir('run')
 subdir('alert')
-pause_sources += alert_sources
 subdir('setup')
 subdir('dust')
 if static

@@ -12,6 +12,7 @@
     "INTEGER, lacks_read_lease INTEGER, unheard INTEGER, unheard_ms INTEGER)"
 
 #define STARTS_COLUMN(constant, column) ", " #column " TEXT"
+#define STARTS_CALL "dust_starts with status"
 #define STARTS_COLUMNS (1 + START_FIELDS)
 #define STARTS_SCHEMA "CREATE TABLE x(member INTEGER" START_FIELD_LIST(STARTS_COLUMN) ")"
 

@@ -385,7 +385,7 @@ static const struct table {
     {"dust_programs", {"dust_programs", 0, PROGRAMS_COLUMNS, program_fill_table, false}, PROGRAMS_SCHEMA},
     {"dust_feeds", {"dust_feeds", 0, FEEDS_COLUMNS, feeds_fill_table, false}, FEEDS_SCHEMA},
     {"dust_reports", {"dust_reports of 0.6.0", 0, REPORTS_COLUMNS, reports_fill_table, false}, REPORTS_SCHEMA},
-    {"dust_starts", {"dust_starts with status", 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
+    {"dust_starts", {STARTS_CALL, 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
 };
 
 static const struct table *table_named(const char *name)

@@ -68,13 +68,8 @@ def test_crashing_program(site, receiver):
     os.kill(holder.pids()[-1], signal.SIGKILL)
     assert "keeps failing" in receiver.gets("alert")["message"]
 
-    # The doctor warns of a program's restarts for ten minutes, or until its `dust run` is restarted too.
     for machine in site:
         (machine.folder / "broken").unlink()
-    for machine in site:
-        machine.stop()
-        machine.start()
-        settle(site)
     ends_with(receiver, site, "failover", "alert")
 
 
@@ -131,8 +126,6 @@ def test_full_disk_and_a_restart_of_the_watcher(box, small_disk, receiver):
         only.watch(receiver.url)
         time.sleep(LONGER_THAN_AN_ALERT_S)
         os.unlink(filler)
-        only.stop()  # or the doctor would warn of the program's restarts for ten minutes
-        only.start()
         ends_with(receiver, site, "alert")
 
 

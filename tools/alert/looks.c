@@ -17,9 +17,9 @@
 #include "tools/dust/examination.h"
 #include "tools/dust/short_command.h"
 #include "vfs/ipc/attachment.h"
-#include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/run_variables.h"
 #include "vfs/util/thread.h"
 
 #define CALM_PERIOD_MS 10000
@@ -52,7 +52,7 @@ static void *end_with_host(void *link)
     _exit(EXIT_BUSY);
 }
 
-/* A process with an open database takes the member over when its host process ends. This one holds back, and ends meanwhile. */
+/* A process with an open database takes the member over when its host process ends. This one may not, and ends instead. */
 static void avoid_hosting(const char *path)
 {
     static struct link link = {.fd = -1};
@@ -61,7 +61,7 @@ static void avoid_hosting(const char *path)
     pthread_t thread;
     struct err e;
 
-    setenv(DEFERS_VARIABLE, "1", 1);
+    setenv(NEVER_HOSTS_VARIABLE, "1", 1);
     if (link_connect(&link.fd, DATA_DIR(first_database_named(path, first)), &e) == DUST_OK &&
         attachment_hello(&link, 0, 0, false, &welcome, clock_ms() + HELLO_MS, &e) == DUST_OK) {
         thread_begin(&thread, end_with_host, &link);

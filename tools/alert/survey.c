@@ -14,7 +14,6 @@
 #include "tools/dust/ready.h"
 #include "vfs/util/clock.h"
 
-#define STARTS_CALL "dust_starts with status"
 #define SILENT_MS 2500 /* less than the shortest lease of a lock */
 
 enum { MEMBER_ID, MEMBER_ADDRESS, MEMBER_ROLE, MEMBER_STATE, MEMBER_IS_SELF, MEMBER_CONTACT_MS = 8, MEMBER_COLUMNS };

@@ -26,6 +26,7 @@ enum fact_table {
 struct facts {
     const char *path;  /* of the member, as the user has given it */
     const char *first; /* the real path of its first database */
+    bool is_watched;   /* the doctor looks again and again, so it cannot miss a short trouble */
     bool is_public;    /* the reader is not on this machine, and must not see a program's arguments */
 
     /* A value of the table dust_members, dust_health and so on, as text; or of dust_status, which counts as one row. NULL if it is

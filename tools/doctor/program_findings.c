@@ -3,6 +3,7 @@
 #include "tools/doctor/remedy.h"
 
 #define RECENT_RESTART_S 600 /* docs/doctor.md lists it */
+#define WATCHED_RESTART_S 60 /* long enough for an alert, and soon enough for its all-clear */
 #define CRASHES_MIN 3
 
 /* ---- health ---- */
@@ -29,7 +30,8 @@ static void check_program(struct exam *x, const struct listed_member *m, size_t 
         what = say("has not passed its health check yet");
     } else {
         f.check = CHECK_PROGRAM_RESTARTS;
-        f.level = age_s < RECENT_RESTART_S ? FINDING_WARNING : FINDING_ADVICE;
+        f.level =
+            age_s < (x->facts->is_watched ? WATCHED_RESTART_S : RECENT_RESTART_S) ? FINDING_WARNING : FINDING_ADVICE;
         what = restarts == 1 ? say("needed a restart %lld s ago", age_s)
                              : say("has needed %lld restarts, the last %lld s ago", restarts, age_s);
     }

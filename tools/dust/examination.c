@@ -190,7 +190,10 @@ static int examine(const struct request *r, const char *path, bool prints_checks
     if (rv == EXIT_OK) {
         const char *id = value(tables, FACTS_STATUS, 0, "id");
 
-        findings_examine(&(struct facts){.path = path, .first = first, .value = value, .tables = tables}, found);
+        findings_examine(
+            &(struct facts){
+                .path = path, .first = first, .is_watched = r->alert != NULL, .value = value, .tables = tables},
+            found);
         deadline_begin(r, path, "the member's host process does not answer");
         examine_files(path, first, db, id != NULL ? strtoll(id, NULL, 10) : 0, found);
         deadline_end();

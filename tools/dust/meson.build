@@ -4,7 +4,7 @@ ext_copies = option_table + files('../../ext/member/misspelled.c', '../../ext/ut
   '../../ext/util/rows.c')
 tables = files('command_table.c', 'completion.c', 'flag_table.c')
 dust_command_sources = backup_sources + files_sources + pause_sources + run_sources + setup_sources + sync_sources + view_sources
-dust_command_sources += webhook_sources + tables + files(
+dust_command_sources += alert_sources + webhook_sources + tables + files(
   '../main.c', 'adopt.c', 'archive_history.c', 'archive_library.c', 'archive_settings.c', 'archiving.c',
   'before_leave.c', 'behind_log.c', 'bench.c', 'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c',
   'command_line.c', 'config_file.c', 'config_flags.c', 'connect.c', 'copy.c', 'database_path.c', 'deadline.c',

@@ -6,7 +6,6 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
-#include <strings.h>
 #include <sys/wait.h>
 #include <unistd.h>
 
@@ -16,20 +15,17 @@
 #include "tools/dust/short_command.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/thread.h"
-#include "vfs/util/typed.h"
 
 #define PERIOD_MS 1000U
 #define AFTER_FAILURE_MS 500U
 #define STOP_MS 1000U
-#define SHELL "/bin/sh"
-#define WORDS_MAX 64
 #define OUTPUT_SIZE 120
 
 static struct {
     const char *text;
     uint64_t timeout_ms;
     const struct http_client_functions *http; /* NULL: it is a command */
-    const char **argv, **environment;
+    const char *argv[SHORT_COMMAND_WORDS + 1], **environment;
 
     bool has_thread;
     pthread_t thread;
@@ -198,44 +194,6 @@ static int configure_url(const char *url)
     return check.http->check_url(url, origin, &e) == DUST_OK ? EXIT_OK : complain(EXIT_USAGE, "--health: %s", e.text);
 }
 
-/* Builds the arguments that run the check's command, through the shell if there is one. Returns an exit code. */
-static int configure_command(const char *text)
-{
-    static const char *argv[WORDS_MAX + 1] = {SHELL, "-c"};
-    static char *copy;
-    char *rest = NULL;
-    size_t n = 0;
-
-    copy = strdup(text);
-    check.argv = argv;
-    if (copy == NULL) {
-        return complain(EXIT_FAILED, "out of memory");
-    }
-    if (access(SHELL, X_OK) == 0) {
-        argv[2] = copy;
-        return EXIT_OK;
-    }
-
-    /* A distroless image has no shell. Split the text into words, and refuse what only a shell could interpret. */
-    for (char *word; n < WORDS_MAX && (word = strtok_r(n == 0 ? copy : NULL, " \t", &rest)) != NULL;) {
-        argv[n++] = word;
-    }
-    argv[n] = NULL;
-    return strpbrk(text, "|&;<>()$`\\\"'") == NULL && n < WORDS_MAX
-               ? EXIT_OK
-               : complain(
-                     EXIT_USAGE, "--health: there is no " SHELL ", so give a URL, or a program with plain arguments");
-}
-
-/* Returns whether the text looks like a URL without its scheme, such as localhost:8000. As a command it could never
- * pass, and would stop a healthy program again and again. */
-static bool lacks_scheme(const char *text)
-{
-    size_t host = strspn(text, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789.-");
-
-    return strchr(text, ' ') == NULL && text[host] == ':';
-}
-
 int health_check_configure(const char *text, uint64_t timeout_ms)
 {
     check.text = text;
@@ -243,12 +201,8 @@ int health_check_configure(const char *text, uint64_t timeout_ms)
     if (text == NULL) {
         return EXIT_OK;
     }
-    if (strncasecmp(text, "http://", strlen("http://")) == 0 ||
-        strncasecmp(text, "https://", strlen("https://")) == 0) {
+    if (short_command_is_url(text)) {
         return configure_url(text);
     }
-    if (typed_is_blank(text) || lacks_scheme(text)) {
-        return complain(EXIT_USAGE, "--health needs a command, or a URL such as http://127.0.0.1:8000/health");
-    }
-    return configure_command(text);
+    return short_command_parse("--health", "http://127.0.0.1:8000/health", text, check.argv);
 }

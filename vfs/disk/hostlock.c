@@ -3,11 +3,13 @@
 #include <errno.h>
 #include <fcntl.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/run_variables.h"
 
 int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
 {
@@ -75,6 +77,9 @@ static int take(struct hostlock *l, struct flock *lock, const char *dir, struct 
 
 int hostlock_take(struct hostlock *l, const char *dir, struct err *e)
 {
+    if (getenv(NEVER_HOSTS_VARIABLE) != NULL) {
+        return err_set(e, DUST_BUSY, "this process only watches the member");
+    }
     return take(l, &(struct flock){.l_type = F_WRLCK, .l_whence = SEEK_SET}, dir, e);
 }
 

@@ -12,6 +12,9 @@
 /* Set under `dust exec`: the pid of the member's host process, or 0. */
 #define JOB_VARIABLE "LIBDUST_RUN_JOB"
 
+/* Set in the process with which `dust doctor --alert` looks at a member. It would hide that the member's host has died. */
+#define NEVER_HOSTS_VARIABLE "LIBDUST_NEVER_HOSTS"
+
 /* The number of the signal that asks the program to stop, if that is not SIGTERM. `dust setup` sets it for a unit's KillSignal. */
 #define STOP_SIGNAL_VARIABLE "LIBDUST_RUN_STOP_SIGNAL"
 
