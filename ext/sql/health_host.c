@@ -9,13 +9,13 @@
 /* Fills dust_health with a row for each member. A figure that a member has not reported stays NULL. */
 int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r, struct err *e)
 {
-    struct health_line *lines;
+    struct member_health *rows;
     unsigned count;
-    int rv = node_health(h->node, &lines, &count, e);
+    int rv = node_health(h->node, &rows, &count, e);
 
     (void)args;
     for (unsigned i = 0; i < count; i++) {
-        const struct health_line *line = &lines[i];
+        const struct health_line *line = &rows[i].line;
         struct cell *c = row_new(r);
 
         cell_int(&c[0], line->id);
@@ -30,10 +30,10 @@ int health_fill_table(struct hosted *h, const struct cell *args, struct rows *r,
             cell_int(&c[6], line->write_lock_ms);
         }
         if ((line->flags & HEALTH_ARCHIVES) != 0) {
-            cell_int(&c[7], line->archive_lag_ms);
+            cell_int(&c[7], rows[i].archive_lag_ms);
         }
     }
-    free(lines);
+    free(rows);
     return rv;
 }
 

@@ -78,9 +78,9 @@ const struct callable program_report_call = {
     "dust report program and count commits", ARGS, COLUMNS, take_report, false};
 
 /* Adds one program's row to dust_programs. The name and the health check are known only for this member's programs. */
-static void add_row(struct rows *r, const struct program_row *row)
+static void add_row(struct rows *r, struct program_row *row)
 {
-    const struct program_report *report = &row->report;
+    struct program_report *report = &row->report;
     struct cell *c = row_new(r);
 
     cell_int(&c[0], row->member);
@@ -95,6 +95,7 @@ static void add_row(struct rows *r, const struct program_row *row)
         cell_int(&c[6], report->restart_age_s);
     }
     if (report->problem[0] != '\0') {
+        text_mend(report->problem); /* another member may have written it */
         cell_text(r, &c[7], report->problem);
     }
 }

@@ -8,7 +8,6 @@
 #include "raft/identity/start_values.h"
 #include "raft/node/health_calls.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/wall_clock.h"
 
 static void put_keys(struct rows *r, struct cell *c, const struct health_line *line)
 {
@@ -137,16 +136,11 @@ static const char *find_feed(const struct member_report *report, const char *kin
     return found;
 }
 
-static uint64_t age_s(uint64_t now_ms, long long since_ms)
-{
-    return since_ms > 0 && (uint64_t)since_ms < now_ms ? (now_ms - (uint64_t)since_ms) / 1000 : 0;
-}
-
 /* `self` is this member's report. */
 static void add_feed(
     struct rows *r, const struct member_report *report, const struct member_report *self, const char *kind)
 {
-    uint64_t its_now_ms = wall_clock_us() / 1000 + (uint64_t)report->line.clock_ms - (uint64_t)self->line.clock_ms;
+    int64_t ahead_ms = health_clock_ahead_ms(&report->line, &self->line);
     const char *values = find_feed(report, kind);
     char text[ERR_TEXT_MAX];
     struct cell *c;
@@ -162,7 +156,7 @@ static void add_feed(
     cell_int(&c[0], report->line.id);
     cell_text(r, &c[1], kind);
     cell_text(r, &c[2], values[0] != '\0' ? start_value(values, "state", text, sizeof text) : START_STOPPED);
-    cell_int(&c[3], age_s(its_now_ms, start_number(values, "behind_since_ms")));
+    cell_int(&c[3], start_age_ms(values, "behind_since_ms", ahead_ms) / 1000);
     if (start_number(values, "http_status") != 0) {
         cell_int(&c[4], (uint64_t)start_number(values, "http_status"));
     }
@@ -171,7 +165,7 @@ static void add_feed(
         cell_text(r, &c[5], text);
     }
     if (start_number(values, "lost_ms") != 0) {
-        cell_int(&c[6], MAX(age_s(its_now_ms, start_number(values, "lost_ms")), 1));
+        cell_int(&c[6], MAX(start_age_ms(values, "lost_ms", ahead_ms) / 1000, 1));
     }
 }
 

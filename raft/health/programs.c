@@ -3,10 +3,12 @@
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
+#include <sys/param.h>
 #include <xxhash.h>
 
 #include "raft/core/health_table.h"
 #include "raft/health/slow_disk.h"
+#include "raft/health/start_table.h"
 #include "raft/replication/applier.h"
 #include "raft/replication/catalog.h"
 #include "raft/replication/submit.h"
@@ -128,11 +130,9 @@ static uint32_t lock_bits(const char *name)
     return UINT32_C(1) << hash % 32 | UINT32_C(1) << hash / 32 % 32;
 }
 
-/* Sums up this member's programs in its health line: the locks that they use and wait for, their highest state, and
- * their restarts. */
+/* Sums up this member's programs in its health line: the locks that they use and wait for, and their highest state. */
 void programs_summarize(struct node *n, struct health_line *line)
 {
-    line->restart_age_s = UINT32_MAX;
     for (const struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
         const struct program_report *r = &p->report;
 
@@ -142,10 +142,6 @@ void programs_summarize(struct node *n, struct health_line *line)
         line->used_locks |= r->has_lock && r->state != PROGRAM_FINISHED ? lock_bits(r->name) : 0;
         line->awaited_locks |= r->has_lock && r->is_candidate && r->state == PROGRAM_WAITING ? lock_bits(r->name) : 0;
         line->program_state = r->state > line->program_state ? r->state : line->program_state;
-        line->restarts += r->restarts;
-        if (r->restarts != 0 && r->restart_age_s < line->restart_age_s) {
-            line->restart_age_s = r->restart_age_s;
-        }
     }
 
     /* This is the lowest state of a known program, so all of them have finished. */
@@ -157,6 +153,41 @@ void programs_summarize(struct node *n, struct health_line *line)
     if (line->awaited_locks != 0 && find_obstacle(n) != OBSTACLE_NONE) {
         line->awaited_locks = 0;
     }
+}
+
+/* Says why this member would not take the lock that the program waits for, or returns NULL. */
+static const char *why_not_ready(struct node *n, const struct program_report *r)
+{
+    static const char *const obstacles[OBSTACLES] = {[OBSTACLE_DATABASE] = "a database is blocked or has failed there",
+        [OBSTACLE_FULL_DISK] = "its disk is full",
+        [OBSTACLE_SLOW_DISK] = "its disk is slow"};
+    const char *obstacle = obstacles[find_obstacle(n)];
+
+    if (obstacle != NULL || r->is_candidate) {
+        return obstacle;
+    }
+    return r->restarts != 0 ? "its program keeps failing, or its files are not ready" : "its files are not ready";
+}
+
+void programs_publish(struct node *n, char values[START_VALUES_SIZE])
+{
+    uint64_t restarts = 0, age_ms = UINT64_MAX;
+    const char *hindrance = NULL;
+
+    for (const struct program *p = n->programs->all; p < n->programs->all + PROGRAMS_MAX; p++) {
+        const struct program_report *r = &p->report;
+
+        if (is_known(n, p) && r->restarts != 0) {
+            restarts += r->restarts;
+            age_ms = MIN(age_ms, r->restart_age_s * UINT64_C(1000) + 1);
+        }
+        if (is_known(n, p) && r->has_lock && r->state == PROGRAM_WAITING && hindrance == NULL) {
+            hindrance = why_not_ready(n, r);
+        }
+    }
+    (void)start_values_set_number(values, "restarts", (long long)restarts);
+    (void)start_values_set_age(values, "restarted_ms", restarts != 0 ? age_ms : 0);
+    (void)start_values_set(values, "not_ready", hindrance);
 }
 
 const char *program_state_name(enum program_state state)
@@ -262,25 +293,7 @@ struct program_advice programs_advise(struct node *n, const struct program_repor
     return a;
 }
 
-/* Says why another member is not ready to take its lock, or returns "". A line shows that its member is not ready to
- * take the lock that it waits for, but not why. So this finds the cause by elimination, in step with find_obstacle. */
-static const char *why_not_ready(const struct health_line *line)
-{
-    if (line->program_state != PROGRAM_WAITING || line->used_locks == 0 || line->awaited_locks != 0) {
-        return "";
-    }
-    if (has_full_disk(line)) {
-        return "its disk is full";
-    }
-    if ((line->flags & HEALTH_SLOW) != 0) {
-        return "its disk is slow";
-    }
-    return line->restarts != 0
-               ? "its program keeps failing, or its files are not ready, or a database is blocked or has failed there"
-               : "its files are not ready, or a database is blocked or has failed there";
-}
-
-/* Lists each of this member's programs, and then one summary for each other member, from its health line. */
+/* Lists each of this member's programs, and then one summary for each other member. */
 unsigned programs_list(struct node *n, struct program_row *out)
 {
     const struct raft_configuration *conf = &n->raft.configuration;
@@ -297,13 +310,18 @@ unsigned programs_list(struct node *n, struct program_row *out)
 
         if (id != n->self.id && health_table_fresh(n, id, &line) && line.program_state != PROGRAM_GONE &&
             line.program_state < PROGRAM_STATES) {
+            const char *values = start_table_values(n, id);
             struct program_row *row = &out[count++];
 
             *row = (struct program_row){.member = id,
                 .report = {.state = (enum program_state)line.program_state,
-                    .restarts = line.restarts,
-                    .restart_age_s = line.restart_age_s}};
-            snprintf(row->report.problem, sizeof row->report.problem, "%s", why_not_ready(&line));
+                    .restarts = (uint32_t)start_number(values, "restarts"),
+                    .restart_age_s = (uint32_t)(start_table_age_ms(n, &line, "restarted_ms") / 1000)}};
+
+            /* The line is ahead of the record, and may already say that the member is ready. */
+            if (line.program_state == PROGRAM_WAITING && line.awaited_locks == 0) {
+                start_value(values, "not_ready", row->report.problem, sizeof row->report.problem);
+            }
         }
     }
     return count;

@@ -2,7 +2,8 @@
  *
  *   unknown ──a report──▶ known ──it says that it has gone, or is silent for PROGRAM_SILENT_MS──▶ unknown
  *
- * A summary goes to the other members in this member's health line (reports.h). Nothing is stored, and the safety of the data
+ * What the other members act on goes into this member's health line (reports.h), and the rest into its start records. Nothing
+ * is stored, and the safety of the data
  * depends on none of it.
  *
  * Failure cases
@@ -17,6 +18,7 @@
 
 #include "raft/health/program_report.h"
 #include "raft/identity/start_record.h"
+#include "raft/identity/start_values.h"
 #include "raft/net/health_line.h"
 #include "raft/net/roster.h"
 
@@ -41,6 +43,9 @@ struct program_advice programs_advise(struct node *n, const struct program_repor
 
 /* Fills in the part of this member's line that is about programs. */
 void programs_summarize(struct node *n, struct health_line *line);
+
+/* Sets the values that the other members show of this one's programs. */
+void programs_publish(struct node *n, char values[START_VALUES_SIZE]);
 
 /* Copies the records, with the states of their programs. A program that has a lock but no record is added as a job. */
 void programs_describe_starts(struct node *n, const struct start_records *stored, struct start_records *out);

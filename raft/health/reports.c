@@ -55,7 +55,7 @@ static bool is_news(const struct health_line *was, const struct health_line *now
     return ((was->flags ^ now->flags) & ACTED_ON) != 0 || after > before * 3 / 2 + NOTABLE_US ||
            before > after * 3 / 2 + NOTABLE_US || was->awaited_locks != now->awaited_locks ||
            was->used_locks != now->used_locks || was->program_state != now->program_state ||
-           was->restarts != now->restarts || was->condition != now->condition || was->starts_hash != now->starts_hash ||
+           was->condition != now->condition || was->starts_hash != now->starts_hash ||
            was->lacks_starts < now->lacks_starts || was->refuses_key != now->refuses_key ||
            was->unheard != now->unheard;
 }
@@ -78,13 +78,12 @@ static struct health_line begin_line(struct node *n)
     return line;
 }
 
-/* Adds what is gathered only when the line is sent: the disk's space, the oldest writer, the read lease and the
- * archivers' lag. */
+/* Adds what is gathered only when the line is sent: the disk's space, the oldest writer, the read lease and
+ * whether it archives. */
 static void finish_line(struct node *n, struct health_line *line)
 {
     struct turn_holder holder = replicas_oldest_writer(n);
     struct statvfs disk;
-    uint64_t lag_ms;
 
     if (statvfs(n->db->dir, &disk) == 0) {
         line->disk_free_bytes = disk_room_bytes(&disk);
@@ -97,9 +96,8 @@ static void finish_line(struct node *n, struct health_line *line)
     if (read_lease_state(n->db->store) >= READ_LEASE_BEHIND) {
         line->flags |= HEALTH_NO_READ_LEASE;
     }
-    if (archivers_lag(n, &lag_ms)) {
+    if (archivers_lag(n, &(uint64_t){0})) {
         line->flags |= HEALTH_ARCHIVES;
-        line->archive_lag_ms = capped(lag_ms);
     }
 }
 

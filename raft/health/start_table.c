@@ -10,12 +10,14 @@
 #include "raft/health/programs.h"
 #include "raft/identity/start_file.h"
 #include "raft/identity/start_values.h"
+#include "raft/replication/archivers.h"
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
 
 #define PERIOD_MS 1000U
 #define URL_LIFETIME_MS 5000U
+#define NOTABLE_LAG_MS 3000U /* a smaller one of an archive changes all the time */
 
 struct start_row {
     raft_id id;
@@ -39,7 +41,7 @@ struct start_table {
 
     char url[HTTP_URL_MAX]; /* these two are under the node's mutex */
     uint64_t url_expires_ms;
-    char url_values[START_VALUES_SIZE];
+    char values[START_VALUES_SIZE]; /* of the record START_MEMBER */
 };
 
 struct start_table *start_table_new(void)
@@ -113,6 +115,27 @@ const struct start_records *start_table_get(const struct node *n, raft_id id)
     return row != NULL ? row->records : NULL;
 }
 
+const char *start_table_values(const struct node *n, raft_id id)
+{
+    const struct start_records *records = start_table_get(n, id);
+    struct start_record record;
+
+    for (size_t offset = 0; records != NULL && start_records_next(records, &offset, &record);) {
+        if (start_record_has(&record, START_KIND, START_MEMBER)) {
+            return record.field[START_STATUS];
+        }
+    }
+    return "";
+}
+
+uint64_t start_table_age_ms(const struct node *n, const struct health_line *line, const char *name)
+{
+    struct health_line own = {.clock_ms = 0};
+
+    (void)health_table_last(n, n->self.id, &own);
+    return start_age_ms(start_table_values(n, line->id), name, health_clock_ahead_ms(line, &own));
+}
+
 bool start_table_is_current(const struct node *n, const struct health_line *line)
 {
     return line->condition != CONDITION_UNKNOWN && line->starts_hash == known_hash(n, line->id);
@@ -147,9 +170,7 @@ void start_table_set_url(struct node *n, const char *url)
 
 void start_table_get_url(struct node *n, raft_id id, char out[HTTP_URL_MAX])
 {
-    const struct start_records *records = start_table_get(n, id);
     bool has_leader = node_is_led(n) && node_leader(n, NULL) != 0;
-    struct start_record record;
     struct health_line line;
 
     out[0] = '\0';
@@ -159,14 +180,10 @@ void start_table_get_url(struct node *n, raft_id id, char out[HTTP_URL_MAX])
         pthread_mutex_unlock(&n->mutex);
         return;
     }
-    if (records == NULL || !health_table_last(n, id, &line) || (line.age_ms >= URL_LIFETIME_MS && has_leader)) {
+    if (!health_table_last(n, id, &line) || (line.age_ms >= URL_LIFETIME_MS && has_leader)) {
         return;
     }
-    for (size_t offset = 0; start_records_next(records, &offset, &record);) {
-        if (start_record_has(&record, START_KIND, START_HTTP)) {
-            start_value(record.field[START_STATUS], "url", out, HTTP_URL_MAX);
-        }
-    }
+    start_value(start_table_values(n, id), "url", out, HTTP_URL_MAX);
 
     /* It goes into HTTP headers, and another member has written it. */
     if (!http_url_is_valid(out, strlen(out))) {
@@ -231,19 +248,30 @@ static void read_if_due(struct node *n)
     }
 }
 
-/* Appends the auxiliary records that fit. The URL comes first, because clients depend on it. */
+static void update_values(struct node *n, char values[START_VALUES_SIZE])
+{
+    char url[HTTP_URL_MAX];
+    uint64_t lag_ms;
+
+    start_table_get_url(n, n->self.id, url);
+    (void)start_values_set(values, "url", url);
+    (void)archivers_lag(n, &lag_ms);
+    (void)start_values_set_age(values, ARCHIVE_LAG_VALUE, lag_ms >= NOTABLE_LAG_MS ? lag_ms : 0);
+    programs_publish(n, values);
+}
+
+/* Appends the auxiliary records that fit. The member's comes first, because clients depend on its URL. */
 static void add_auxiliary(struct node *n)
 {
     struct start_table *t = n->start_table;
     struct start_record record = {
-        {[START_KIND] = START_HTTP, [START_STATE] = START_ALIVE, [START_STATUS] = t->url_values}};
-    char url[HTTP_URL_MAX];
+        {[START_KIND] = START_MEMBER, [START_STATE] = START_ALIVE, [START_STATUS] = t->values}};
 
-    start_table_get_url(n, n->self.id, url);
-    if ((url[0] == '\0' && t->stored.auxiliary.size == 0) || !start_records_end_services(&t->own)) {
+    update_values(n, t->values);
+    if ((t->values[0] == '\0' && t->stored.auxiliary.size == 0) || !start_records_end_services(&t->own)) {
         return;
     }
-    if (url[0] != '\0' && start_values_set(t->url_values, "url", url)) {
+    if (t->values[0] != '\0') {
         (void)start_records_add(&t->own, &record);
     }
     for (size_t offset = 0; start_records_next(&t->stored.auxiliary, &offset, &record);) {

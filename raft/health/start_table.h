@@ -33,6 +33,11 @@ void start_table_put(struct node *n, raft_id id, const void *bytes, size_t size)
 /* The last that are known of the member, or NULL. */
 const struct start_records *start_table_get(const struct node *n, raft_id id);
 
+/* The values of its record START_MEMBER, or "". The second reads an age from those of the line's member. */
+#define ARCHIVE_LAG_VALUE "archive_behind_since_ms"
+const char *start_table_values(const struct node *n, raft_id id);
+uint64_t start_table_age_ms(const struct node *n, const struct health_line *line, const char *name);
+
 bool start_table_is_current(const struct node *n, const struct health_line *line);
 
 /* Publishes the URL of this member's HTTP server for five seconds, in an auxiliary record. "" withdraws it. Any thread. */

@@ -1,10 +1,12 @@
 #include "raft/identity/start_values.h"
+#include "vfs/util/wall_clock.h"
 
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #define ESCAPE_SIZE (sizeof "\\u0000" - 1)
+#define AGE_JITTER_MS 2000 /* ages come in whole seconds, and a moment late */
 #define NUMBER_SIZE 24
 
 /* Returns where the value begins, or NULL. No value has a quote, so none can be taken for a name. */
@@ -76,6 +78,14 @@ bool start_values_set_number(char values[START_VALUES_SIZE], const char *name, l
     return start_values_set(values, name, number != 0 ? text : NULL);
 }
 
+bool start_values_set_age(char values[START_VALUES_SIZE], const char *name, uint64_t age_ms)
+{
+    long long began_ms = age_ms != 0 ? (long long)(wall_clock_us() / 1000 - age_ms) : 0;
+
+    return llabs(began_ms - start_number(values, name)) <= AGE_JITTER_MS ||
+           start_values_set_number(values, name, began_ms);
+}
+
 const char *start_value(const char *values, const char *name, char *out, size_t size)
 {
     const char *at = find(values, name);
@@ -98,4 +108,12 @@ long long start_number(const char *values, const char *name)
     const char *at = find(values, name);
 
     return at != NULL ? strtoll(at, NULL, 10) : 0;
+}
+
+uint64_t start_age_ms(const char *values, const char *name, int64_t ahead_ms)
+{
+    uint64_t now_ms = wall_clock_us() / 1000 + (uint64_t)ahead_ms;
+    long long began_ms = start_number(values, name);
+
+    return began_ms > 0 && (uint64_t)began_ms < now_ms ? now_ms - (uint64_t)began_ms : 0;
 }

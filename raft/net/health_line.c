@@ -19,13 +19,9 @@ enum {
     OFF_DISK_FREE = 32,
     OFF_DISK = 40,
     OFF_WRITE_LOCK = 48,
-    OFF_ARCHIVE_LAG = 52,
     OFF_AWAITED_LOCKS = 56,
     OFF_PROGRAM_STATE = 60,
-    OFF_RESTARTS = 64,
-    OFF_RESTART_AGE = 68,
     OFF_USED_LOCKS = 72,
-    OFF_UNUSED = 76,
     OFF_CONDITION = 108,
     OFF_REFUSES_KEY = 109,
     OFF_LACKS_STARTS = 110,
@@ -55,6 +51,7 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
     uint8_t *p = room;
 
     for (const struct health_line *line = lines; line < lines + count; line++, p += HEALTH_LINE_SIZE) {
+        memset(p, 0, HEALTH_LINE_SIZE);
         put64(p + OFF_ID, line->id);
         put32(p + OFF_FLAGS, line->flags);
         put32(p + OFF_AGE, line->age_ms);
@@ -64,13 +61,9 @@ struct note health_encode(const struct health_line *lines, unsigned count, uint8
         put64(p + OFF_DISK_FREE, line->disk_free_bytes);
         put64(p + OFF_DISK, line->disk_bytes);
         put32(p + OFF_WRITE_LOCK, line->write_lock_ms);
-        put32(p + OFF_ARCHIVE_LAG, line->archive_lag_ms);
         put32(p + OFF_AWAITED_LOCKS, line->awaited_locks);
         put32(p + OFF_PROGRAM_STATE, line->program_state);
-        put32(p + OFF_RESTARTS, line->restarts);
-        put32(p + OFF_RESTART_AGE, line->restart_age_s);
         put32(p + OFF_USED_LOCKS, line->used_locks);
-        memset(p + OFF_UNUSED, 0, OFF_CONDITION - OFF_UNUSED);
         p[OFF_CONDITION] = line->condition;
         p[OFF_REFUSES_KEY] = line->refuses_key;
         p[OFF_LACKS_STARTS] = line->lacks_starts;
@@ -105,11 +98,8 @@ bool health_decode(const struct note *note, unsigned position, struct health_lin
         .disk_free_bytes = get64(p + OFF_DISK_FREE),
         .disk_bytes = get64(p + OFF_DISK),
         .write_lock_ms = get32(p + OFF_WRITE_LOCK),
-        .archive_lag_ms = get32(p + OFF_ARCHIVE_LAG),
         .awaited_locks = get32(p + OFF_AWAITED_LOCKS),
         .program_state = get32(p + OFF_PROGRAM_STATE),
-        .restarts = get32(p + OFF_RESTARTS),
-        .restart_age_s = get32(p + OFF_RESTART_AGE),
         .used_locks = get32(p + OFF_USED_LOCKS),
         .condition = p[OFF_CONDITION],
         .refuses_key = p[OFF_REFUSES_KEY],

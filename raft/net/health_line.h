@@ -4,11 +4,11 @@
  *
  *     0  8  id                      24  8  clock_ms                56  4  awaited_locks
  *     8  4  flags                   32  8  disk_free_bytes         60  4  program_state
- *    12  4  age_ms                  40  8  disk_bytes              64  4  restarts
- *    16  4  flush_us                48  4  write_lock_ms           68  4  restart_age_s
- *    20  4  replace_after_ms        52  4  archive_lag_ms          72  4  used_locks
+ *    12  4  age_ms                  40  8  disk_bytes              72  4  used_locks
+ *    16  4  flush_us                48  4  write_lock_ms
+ *    20  4  replace_after_ms
  *
- * The 32 bytes at 76 are zeros. Version 0.8.0 has its change feed and its webhook there.
+ * The gaps are zeros. Version 0.8.0 has the status of its services there.
  *
  *   108  1  condition              111  1  n_keys                 124  8  database
  *   109  1  refuses_key            112 12  keys                   132  8  starts_hash
@@ -68,14 +68,12 @@ struct health_line {
     uint32_t replace_after_ms; /* its option */
     int64_t clock_ms;          /* to the leader: its time of day. From the leader: that, minus the leader's */
     uint64_t disk_free_bytes, disk_bytes;
-    uint32_t write_lock_ms;  /* with HEALTH_WRITING: for how long a connection has held the write lock */
-    uint32_t archive_lag_ms; /* with HEALTH_ARCHIVES */
+    uint32_t write_lock_ms; /* with HEALTH_WRITING: for how long a connection has held the write lock */
 
     /* Its programs (raft/health/programs.h). */
     uint32_t awaited_locks; /* a Bloom filter of the named locks that it is ready to take */
     uint32_t used_locks;    /* … and of those that it holds or waits for */
     uint32_t program_state;
-    uint32_t restarts, restart_age_s;
 
     /* raft/health/condition.h */
     uint8_t condition;
@@ -93,6 +91,12 @@ struct health_line {
     uint64_t unheard;    /* a member that is up, but whose pings do not arrive; or 0 */
     uint32_t unheard_ms; /* for how long there has been one */
 };
+
+/* How far the clock of the first line's member is ahead of the second's. */
+static inline int64_t health_clock_ahead_ms(const struct health_line *line, const struct health_line *own)
+{
+    return (int64_t)((uint64_t)line->clock_ms - (uint64_t)own->clock_ms);
+}
 
 /* `room` has HEALTH_LINE_SIZE bytes for each line. The note points into it. */
 struct note health_encode(const struct health_line *lines, unsigned count, uint8_t *room);

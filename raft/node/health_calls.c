@@ -16,18 +16,23 @@ static void health_run(struct node *n, struct job *job)
 {
     struct call *call = (struct call *)job;
     const struct raft_configuration *conf = &n->raft.configuration;
-    struct health_line *lines = calloc(MAX_MEMBERS, sizeof *lines);
+    struct member_health *rows = calloc(MAX_MEMBERS, sizeof *rows);
     unsigned count = 0;
 
-    for (unsigned i = 0; lines != NULL && n->running && !n->stopping && i < conf->n && count < MAX_MEMBERS; i++) {
-        count += health_table_fresh(n, conf->servers[i].id, &lines[count]);
+    for (unsigned i = 0; rows != NULL && n->running && !n->stopping && i < conf->n && count < MAX_MEMBERS; i++) {
+        struct member_health *row = &rows[count];
+
+        if (health_table_fresh(n, conf->servers[i].id, &row->line)) {
+            row->archive_lag_ms = start_table_age_ms(n, &row->line, ARCHIVE_LAG_VALUE);
+            count++;
+        }
     }
-    call_answer(call, lines != NULL ? DUST_OK : DUST_NOMEM, NULL, count, lines);
+    call_answer(call, rows != NULL ? DUST_OK : DUST_NOMEM, NULL, count, rows);
 }
 
-int node_health(struct node *n, struct health_line **lines, unsigned *count, struct err *e)
+int node_health(struct node *n, struct member_health **rows, unsigned *count, struct err *e)
 {
-    return jobs_list(n, health_run, (void *)lines, count, e);
+    return jobs_list(n, health_run, (void *)rows, count, e);
 }
 
 static void describe_member(const struct node *n, raft_id id, struct member_report *out)

@@ -9,8 +9,13 @@
 
 struct node;
 
-/* The lines that are recent. The caller frees *lines. */
-int node_health(struct node *n, struct health_line **lines, unsigned *count, struct err *e);
+struct member_health {
+    struct health_line line;
+    uint64_t archive_lag_ms;
+};
+
+/* The lines that are recent. The caller frees *rows. */
+int node_health(struct node *n, struct member_health **rows, unsigned *count, struct err *e);
 
 struct member_report {
     struct health_line line; /* its last, of any age. Without one, only the id is set */

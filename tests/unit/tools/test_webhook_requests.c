@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "raft/net/feed_health.h"
 #include "tests/unit/tools/fake_clock.h"
+#include "tools/archive/aws/http_client.h"
 #include "tools/changes/webhook/parts.h"
 #include "tools/changes/webhook/size_limit.h"
 
@@ -152,7 +152,7 @@ static void test_status_413_lowers_the_limit_for_some_minutes(void **state)
 
 static void test_failures_that_are_not_about_size_change_nothing(void **state)
 {
-    static const uint32_t causes[] = {CAUSE_UNREACHABLE, CAUSE_CERTIFICATE, 401, 404, 429, 503};
+    static const uint32_t causes[] = {CAUSE_OTHER, 401, 404, 429, 503};
 
     (void)state;
     for (size_t i = 0; i < sizeof causes / sizeof *causes; i++) {

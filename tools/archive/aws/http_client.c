@@ -146,22 +146,14 @@ static int refused(long status, struct err *e)
                                          : "");
 }
 
-/* Classifies a request that has failed without a status, for the feed's report. */
-static enum feed_cause cause_of(const struct upload *u, CURLcode result)
+/* Classifies a request that has failed without a status. */
+static enum request_cause cause_of(const struct upload *u, CURLcode result)
 {
-    if (u->read_error.code != DUST_OK) {
-        return CAUSE_OTHER;
-    }
-    if (result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE) {
-        return CAUSE_CERTIFICATE;
-    }
-    if (result == CURLE_SEND_ERROR || result == CURLE_RECV_ERROR || result == CURLE_GOT_NOTHING) {
-        return CAUSE_CUT;
-    }
+    bool is_cut = result == CURLE_SEND_ERROR || result == CURLE_RECV_ERROR || result == CURLE_GOT_NOTHING;
 
     /* libcurl asks for the body only after it has connected. */
-    if (u->sent == 0) {
-        return CAUSE_UNREACHABLE;
+    if (u->read_error.code != DUST_OK || (u->sent == 0 && !is_cut)) {
+        return CAUSE_OTHER;
     }
     return result == CURLE_OPERATION_TIMEDOUT ? CAUSE_TIMEOUT : CAUSE_CUT;
 }
@@ -169,7 +161,7 @@ static enum feed_cause cause_of(const struct upload *u, CURLcode result)
 /* Describes a request that got no reply. A timeout gives DUST_BUSY only if some of the body was sent. */
 static int no_answer(const struct upload *u, CURLcode result, struct err *e)
 {
-    bool is_certificate = cause_of(u, result) == CAUSE_CERTIFICATE;
+    bool is_certificate = result == CURLE_PEER_FAILED_VERIFICATION || result == CURLE_SSL_CACERT_BADFILE;
 
     if (u->read_error.code != DUST_OK) {
         return err_set(e, DUST_AGAIN, "%s", u->read_error.text);

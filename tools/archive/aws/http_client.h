@@ -9,8 +9,10 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "raft/net/feed_health.h"
 #include "vfs/util/err.h"
+
+/* Why a request has failed, unless that is a status of HTTP. */
+enum request_cause { CAUSE_OTHER, CAUSE_TIMEOUT, CAUSE_CUT, REQUEST_CAUSES };
 
 #define URL_ORIGIN_SIZE 400
 
@@ -27,7 +29,7 @@ struct http_client_request {
 
     const char *header;              /* a line to add, without its end */
     const char *const *more_headers; /* NULL, or further ones up to a NULL */
-    uint32_t *cause;                 /* after a failure: the status, or else an `enum feed_cause` */
+    uint32_t *cause;                 /* after a failure: the status, or else an `enum request_cause` */
 };
 
 /* It keeps its connection open, and is for one thread at a time. */

@@ -1,8 +1,6 @@
 /* feed_status - a change feed or a webhook publishes how it is in an auxiliary start record (raft/identity/start_file.h), from
  * which dust_feeds is made. Neither the data nor the delivery depends on it. One thread.
  *
- * Ages are published as the times at which they began, so a lag that only grows costs no write and no message.
- *
  * Failure cases
  *   - The process is killed, or hangs for ten seconds: its record counts as stopped.
  *   - Two processes of a member have a webhook, and the idle one has the record: the one that sends keeps a second. */
@@ -10,6 +8,7 @@
 #define DUST_TOOLS_CHANGES_FEED_FEED_STATUS_H
 
 #include "raft/identity/start_file.h"
+#include "raft/identity/start_values.h"
 
 /* As the columns of dust_feeds. 0 and NULL stand for none. */
 struct feed_report {
@@ -20,7 +19,7 @@ struct feed_report {
 /* It begins as zeros. */
 struct feed_status {
     struct start_file file, second_file;
-    long long behind_since_ms, lost_ms; /* since 1970 */
+    char values[START_VALUES_SIZE];
 };
 
 /* `first` is the member's first database. Call it about twice a second. */

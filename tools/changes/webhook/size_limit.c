@@ -1,6 +1,6 @@
 #include "tools/changes/webhook/size_limit.h"
 
-#include "raft/net/feed_health.h"
+#include "tools/archive/aws/http_client.h"
 #include "vfs/util/clock.h"
 
 #define FIRST_TRIAL 1000000u /* just below the limit of nginx */

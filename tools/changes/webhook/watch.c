@@ -2,7 +2,7 @@
 
 #include <stdio.h>
 
-#include "raft/net/feed_health.h"
+#include "tools/archive/aws/http_client.h"
 #include "tools/changes/feed/reader.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wall_clock.h"
@@ -66,7 +66,7 @@ void watch_tick(struct watch *w, const struct election *el)
     r.loss_age_s = w->lost_ms != 0 ? (uint32_t)((clock_ms() - w->lost_ms) / 1000 + 1) : 0;
     if (w->failing_ms != 0 && clock_ms() - w->failing_ms >= FAILING_MS) {
         r.state = "failing";
-        r.http_status = w->cause >= FEED_CAUSES ? w->cause : 0;
+        r.http_status = w->cause >= REQUEST_CAUSES ? w->cause : 0;
         r.problem = w->problem;
     }
     feed_status_publish(&w->status, w->path, r);
