@@ -856,6 +856,13 @@ def no_archive(site):
     return Remedy(m, blanks={"s3://BUCKET/PREFIX": archive_of(m)})
 
 
+@row("one_archiver", 2)
+def only_the_first_archives(site):
+    a, b = site.start()
+    a.spawn(f"exec dust archive {site.path} --archive file://{site.folder}/archive")
+    return Remedy(a, b, says=a.address)
+
+
 @row("archive_failing")
 def target_is_a_file(site):
     m, = site

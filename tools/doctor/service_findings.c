@@ -112,6 +112,41 @@ static void check_own_archive(struct exam *x, size_t row)
     findings_add(x->out, f);
 }
 
+/* Reports an archive that would end with one machine. A member that is down may be another archiver. */
+static void check_second_archiver(struct exam *x)
+{
+    struct listed_member only = {.id = 0}, other = {.id = 0};
+    unsigned n_archivers = 0;
+
+    for (size_t i = 0; i < x->n_members; i++) {
+        struct listed_member m = exam_member_at(x, i);
+        bool archives = m.is_self ? text(x, FACTS_ARCHIVES, 0, "target") != NULL
+                                  : text(x, FACTS_HEALTH, m.health, "archive_lag_ms") != NULL;
+
+        if (!m.is_self && m.health == NO_ROW) {
+            return;
+        }
+        n_archivers += archives;
+        if (archives) {
+            only = m;
+        } else if (other.id == 0 || m.is_self) {
+            other = m;
+        }
+    }
+    if (n_archivers == 1 && other.id != 0) {
+        const char *target = only.is_self ? text(x, FACTS_ARCHIVES, 0, "target") : "s3://BUCKET/PREFIX";
+
+        findings_add(x->out,
+            (struct finding){FINDING_WARNING, CHECK_ONE_ARCHIVER, only.id,
+                say("Only member %lld at %s archives, so the loss of its machine would end the archive", only.id,
+                    only.address),
+                say("Give the other members the same --archive and --archive-key. One uploads at a time. Or run this, "
+                    "with those flags, on the machine of member %lld at %s:",
+                    other.id, other.address),
+                say("dust archive %z --archive %z", remedy_path(x, other.id), shell_word(target))});
+    }
+}
+
 /* Checks this member's archives and the lag of the others', and advises an archive if no member has one. */
 static void check_archives(struct exam *x)
 {
@@ -136,6 +171,8 @@ static void check_archives(struct exam *x)
                             remedy_doctor(x, m.id)});
         }
     }
+
+    check_second_archiver(x);
 
     /* A member that does not report its health may have one, so the wording allows for that. */
     if (!is_any && x->n_members != 0) {
