@@ -37,7 +37,8 @@ SECOND_TIER = [
     "tests/attach/test_kept_attachments.py::test_it_ends_by_itself",
     "tests/attach/test_kept_attachments.py::test_its_end_does_not_release_the_lock_of_a_process_that_has_taken_over",
     "tests/attach/test_kept_attachments.py::test_it_does_not_follow_to_the_next_host",
-    "tests/run/test_alert_incidents.py",
+    "tests/run/test_probe.py::test_only_the_machine_with_the_application_answers_200",
+    "tests/run/test_rolling_upgrade.py::test_the_doctors_of_both_releases_warn_of_nothing_new",
     "tests/run/test_setup.py::test_a_rehearsal_sends_a_test_alert_and_fails_if_that_is_not_delivered",
     "tests/run/test_first_start.py", "tests/run/test_pause_beside_client.py",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
@@ -70,6 +71,7 @@ SUITES_OF_FOLDER = {
 # What the full tier does not run, and why. The entries are as in smoke.txt.
 SOAK_ONLY = {
     "tests/packages/": "It builds every package and boots an Arm machine, which takes more than an hour.",
+    "tests/run/test_alert_incidents.py": "It waits for real alerts, for 20 minutes. unit/alert has a model of the same.",
     "tests/sql/test_through_view_old.py": "It repeats test_through_view.py with another version of SQLite.",
     "tests/changes/test_decoder.py::test_19000_more_random_transactions":
         "It repeats test_1000_random_transactions with more seeds, for eight minutes of processor time.",
