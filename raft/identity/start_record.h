@@ -76,6 +76,7 @@ enum start_field { START_FIELD_LIST(START_FIELD_CONSTANT) START_FIELDS };
 
 #define REHEARSAL_PASSED "passed"
 #define REHEARSAL_FAILED "failed"
+#define REHEARSAL_EXCUSED "excused" /* it failed on all machines, and has run on another since */
 
 struct start_record {
     const char *field[START_FIELDS]; /* NULL is written as empty, and is never read */

@@ -71,7 +71,7 @@ SUITES_OF_FOLDER = {
 # What the full tier does not run, and why. The entries are as in smoke.txt.
 SOAK_ONLY = {
     "tests/packages/": "It builds every package and boots an Arm machine, which takes more than an hour.",
-    "tests/run/test_alert_incidents.py": "It waits for real alerts, for 20 minutes. unit/alert has a model of the same.",
+    "tests/run/test_alert_incidents.py": "It waits 20 minutes for real alerts. unit/alert has a model of them.",
     "tests/sql/test_through_view_old.py": "It repeats test_through_view.py with another version of SQLite.",
     "tests/changes/test_decoder.py::test_19000_more_random_transactions":
         "It repeats test_1000_random_transactions with more seeds, for eight minutes of processor time.",

@@ -62,4 +62,5 @@ def test_the_doctor_names_a_machine_that_lacks_the_address(lan):
     lan.start()
     assert "lacks the address" not in machine.dust("doctor", machine.data).stdout
     machine.signal("address", signal.SIGTERM)
-    wait_until("it is critical", lambda: f"lacks the address {V4}" in machine.dust("doctor", machine.data).stdout, 60, 0.3)
+    problem = f"lacks the address {V4}"
+    wait_until("it is critical", lambda: problem in machine.dust("doctor", machine.data).stdout, 60, 0.3)

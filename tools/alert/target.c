@@ -10,9 +10,11 @@
 #include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
+#include "tools/dust/config_file.h"
 #include "tools/dust/short_command.h"
 #include "tools/dust/stop.h"
 #include "vfs/util/clock.h"
+#include "vfs/util/text_match.h"
 
 #define EXAMPLE "https://ntfy.sh/TOPIC"
 #define STOP_GRACE_MS 2000U /* a delivery that is cut off may be made twice */
@@ -206,11 +208,14 @@ const char *alert_kind_name(enum alert_kind kind)
 
 const char *alert_application(const struct request *r)
 {
-    static char path[REAL_PATH_SIZE];
+    static char path[REAL_PATH_SIZE], stem[NAME_MAX + 1];
     const char *name = r->config != NULL ? r->config : real_path(r->args[0], path);
     const char *slash = strrchr(name, '/');
 
-    return slash != NULL ? slash + 1 : name;
+    name = slash != NULL ? slash + 1 : name;
+    snprintf(stem, sizeof stem, "%.*s",
+        (int)(strlen(name) - (ends_with(name, CONFIG_SUFFIX) ? strlen(CONFIG_SUFFIX) : 0)), name);
+    return stem;
 }
 
 bool alert_deliver(const char *application, enum alert_kind kind, const char *text, char why[ERR_TEXT_MAX])

@@ -200,7 +200,7 @@ static void check_rehearsals(struct exam *x, const struct lock_facts *lock)
             findings_add(
                 x->out, (struct finding){FINDING_ADVICE, CHECK_NOT_REHEARSED, m.id,
                             say("The program of the lock %s %s on member %lld at %s", lock->name,
-                                part == PART_FAILED ? "failed at its last start" : "has never run and passed its check",
+                                result[0] != '\0' ? "failed at its last start" : "has never run and passed its check",
                                 m.id, m.address),
                             say("A missing file or setting there would show only in a failover. To rehearse one, which "
                                 "stops the program for a moment:"),

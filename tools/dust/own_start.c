@@ -334,6 +334,11 @@ void own_start_rehearsed(bool has_passed)
     own.rehearsal = has_passed ? REHEARSAL_PASSED : REHEARSAL_FAILED;
 }
 
+void own_start_excuse_failure(void)
+{
+    own.rehearsal = REHEARSAL_EXCUSED;
+}
+
 bool own_start_publish(const char *name, const char *value)
 {
     bool fits;

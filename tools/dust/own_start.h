@@ -40,6 +40,9 @@ void own_start_stopping(void);
 /* The program has passed its check here, or has failed before it did. It does not wait for the disk. */
 void own_start_rehearsed(bool has_passed);
 
+/* That failure was not this machine's fault. */
+void own_start_excuse_failure(void);
+
 /* Publishes a named value in the record's `status` (raft/identity/start_values.h), from the next tick on. NULL or "" withdraws
  * it. It does not wait for the disk, and repeating a value costs no write. False: there is no room for it. */
 bool own_start_publish(const char *name, const char *value);

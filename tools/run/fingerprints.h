@@ -13,7 +13,7 @@
 #include "tools/run/launch_plan.h"
 
 /* Call it while the variables are still as they were given. It does nothing for a job, or without a lock. */
-void fingerprints_prepare(const struct launch_plan *plan);
+void fingerprints_prepare(const struct launch_plan *given);
 
 /* Starts the thread. The process does not fork any more. */
 void fingerprints_start(void);

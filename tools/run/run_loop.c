@@ -57,6 +57,8 @@
 #define NO_WAIT_MS 15000U   /* for a leader, or for a dead holder's lease */
 #define QUIET_MS 3000U      /* a reason for waiting that passes sooner is not logged */
 #define ANNOUNCE_MS 1000U   /* until the others know that this member is leaving */
+#define SHARED_FAILURES 3U  /* in a row, before a failure can count as one of all machines */
+#define RECOVERED_MS 15000U /* of a run on another machine, after such a failure */
 #define NO_VOTE_YET_MS 10000U
 #define LATECOMER_MS 10000U  /* from the start, for the same job on a machine that is slower */
 #define FAILED_STAY_MS 5000U /* and as long as the job took */
@@ -79,6 +81,7 @@ struct loop {
     uint64_t ran_ms;       /* the length of the last run */
     int proof;             /* see run_proof.h */
     bool stays_here;       /* the lock is kept for the next run */
+    bool failed_like_all;  /* at the last failure, the program kept failing on all other machines too */
     bool has_reserved;     /* the lock is kept for the process that systemd starts next */
     bool has_left;         /* the member has left its cluster, so a server is not to run here any more */
     bool has_described;    /* the log has said what --data has found */
@@ -200,6 +203,18 @@ static void forget_failures(struct loop *l)
     }
 }
 
+/* A program that failed on all machines, and now keeps running on another, had no fault on this one in particular. */
+static void forget_shared_failure(struct loop *l, const struct lock_row *row)
+{
+    bool runs_elsewhere = row != NULL && row->token == l->claim.watched && row->member != l->claim.seen.member;
+
+    if (l->failed_like_all && runs_elsewhere && clock_ms() - l->claim.watched_ms >= RECOVERED_MS) {
+        l->failed_like_all = false;
+        forget_failures(l);
+        own_start_excuse_failure();
+    }
+}
+
 /* Does the periodic work while no program runs. Returns false if this process is to end. */
 static bool tick_while_waiting(void *ctx)
 {
@@ -215,6 +230,7 @@ static bool tick_while_waiting(void *ctx)
         if (row != NULL && row->state == LOCK_PAUSED) {
             forget_failures(l);
         }
+        forget_shared_failure(l, row);
 
         /* A waiting `dust exec` gives up when it hears that another member holds the lock. */
         lending_tell((struct loan_news){.holder = holder != l->claim.seen.member && l->claim.token == 0 ? holder : 0});
@@ -775,6 +791,8 @@ static void back_off(struct loop *l)
     if (!supervision_has_worked(&l->supervision)) {
         own_start_rehearsed(false);
     }
+    l->failed_like_all = l->supervision.short_runs >= SHARED_FAILURES && l->advice.others_use_lock &&
+                         !l->advice.has_successor && !l->advice.others_may_come;
     run_record_failed(&l->record, &l->supervision, l->last_ending);
     l->report.restarts++;
     l->restarted_ms = clock_ms();

@@ -284,7 +284,8 @@ static bool send_test_alert(const struct rehearsal *h)
         member.st_uid = geteuid();
     }
     return child_run_with(member.st_uid, formatted(ALERT_VARIABLE "=%s", h->alert),
-        WORDS("env", ALERT_TEST_VARIABLE "=1", own_program(), "doctor", "--config", r->config_path), NULL);
+        WORDS("env", formatted("%s=1", ALERT_TEST_VARIABLE), own_program(), "doctor", "--config", r->config_path),
+        NULL);
 }
 
 /* Moves the application to each of the other machines, and then home. Returns an exit code. */
