@@ -67,6 +67,7 @@ enum start_field { START_FIELD_LIST(START_FIELD_CONSTANT) START_FIELDS };
 #define START_FEED "feed"
 #define START_WEBHOOK "webhook"
 #define START_SYNC "files"
+#define START_ALERT "alert"
 #define START_MEMBER "member" /* it has no file: the member publishes what services have told it */
 
 /* The states, besides those of dust_programs. */

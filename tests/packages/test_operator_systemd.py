@@ -255,6 +255,30 @@ def test_a_restart_stays_and_machines_that_differ_are_named(site):  # noqa: F811
         assert not has_addresses(m)
 
 
+def test_the_address_of_a_running_cluster_is_changed_and_removed(site):  # noqa: F811
+    a, b, c = site
+    set_up(site)
+    refused = a.attempt("dust setup shop --address 192.0.2.100 --yes")
+    assert refused.returncode == 1 and "another host has" in refused.stderr
+    a.run("dust setup shop --address 192.0.2.51 --yes")
+    await_finding(a, "address_differs", "192.0.2.51")
+    for m in b, c:
+        m.run("dust setup shop --address 192.0.2.51 --yes")
+    wait_until("the doctor is content", lambda: is_healthy(a), 60, 1)
+    assert "192.0.2.51" in a.run("ip address") and not has_addresses(a)
+
+    c.run("systemctl stop dust-shop-address")
+    await_finding(a, "address_missing", c.ip)
+    for m in site:
+        m.run("sed -i /--address/d /etc/dust/shop.flags; dust setup shop --yes")
+    wait_until("the doctor is content", lambda: is_healthy(a), 60, 1)
+    assert "192.0.2.51" not in a.run("ip address")
+
+    c.run("sed -i 's/shop.conf$/& --debug/' /etc/systemd/system/shop.service; systemctl daemon-reload; "
+          "dust setup shop --yes")
+    await_finding(a, "variables_differ", "ExecStart")
+
+
 def power_off(machines):
     machines[0].power_off()
     return lambda: machines[0].power_on().await_boot()

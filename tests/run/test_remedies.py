@@ -58,7 +58,7 @@ def row(check, machines=1, variant=""):
 def type_command(machine, command):
     if command.startswith("--"):
         machine.rerun(f"{FILES} {command}")
-    elif re.search(r"dust (serve|run|archive) ", command) and not re.search(r" -- true$", command):
+    elif re.search(r"dust (serve|run|archive) | --alert ", command) and not re.search(r" -- true$", command):
         machine.spawn(command)
     elif command.startswith("dust doctor"):
         machine.type(command + "; test $? -le 2")
@@ -854,6 +854,13 @@ def archive_of(m):
 def no_archive(site):
     m, = site.start()
     return Remedy(m, blanks={"s3://BUCKET/PREFIX": archive_of(m)})
+
+
+@row("few_watchers", 2)
+def only_the_first_watches(site):
+    a, b = site.start()
+    a.spawn(f"exec dust doctor {site.path} --alert true")
+    return Remedy(b, says="Only one machine", blanks={"TARGET": "true"})
 
 
 @row("one_archiver", 2)

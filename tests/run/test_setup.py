@@ -306,6 +306,7 @@ def test_an_invitation_carries_the_archive_and_the_target_of_the_alerts(site):
     (b.data / "app.db").unlink(missing_ok=True)
     assert "key of another archive" in b.join(invitation, code=1)
 
+    assert "--archive" not in c.join(invitation, "--vote-only", "--print")
     (c.folder / "invitation").write_text(forged(invitation, f"--archive file://{c.folder}/not-mounted\n"))
     done = c.attempt(tool.DUST, *c.setup_words("--invitation", "invitation", "--print"))
     assert "does not have" in done.stderr and "--archive" not in done.stdout

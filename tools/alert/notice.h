@@ -10,7 +10,6 @@
 #include "raft/util/address.h"
 #include "tools/alert/message.h"
 
-#define ALERT_RECORD_KIND "alert"
 #define SUBJECTS_MAX 64
 #define OUTBOX_MAX 4
 

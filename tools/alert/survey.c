@@ -66,7 +66,7 @@ static const struct cell *watcher_row(const struct tables *t, uint64_t member)
     for (size_t i = 0; i < t->starts.n; i++) {
         const struct cell *start = row_at(&t->starts, i);
 
-        if (number_of(start) == member && has_text(field_of(start, START_KIND), ALERT_RECORD_KIND)) {
+        if (number_of(start) == member && has_text(field_of(start, START_KIND), START_ALERT)) {
             return start;
         }
     }

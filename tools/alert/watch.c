@@ -42,7 +42,7 @@ static bool recall_notice(void)
 
     start_records_load_auxiliary(DATA_DIR(first_database_named(own.path, first)), &records);
     for (size_t offset = 0; start_records_next(&records, &offset, &record);) {
-        if (start_record_has(&record, START_KIND, ALERT_RECORD_KIND)) {
+        if (start_record_has(&record, START_KIND, START_ALERT)) {
             notice_decode(record.field[START_STATUS], &own.watcher.notice);
             own.watcher.notice.has_claim = false;
             return start_record_has(&record, START_STATE, START_STOPPED);
@@ -68,7 +68,7 @@ static void close_if_replaced(void)
 static void publish(void)
 {
     static char values[START_VALUES_SIZE];
-    const struct start_record record = {{[START_KIND] = ALERT_RECORD_KIND, [START_NAME] = "", [START_STATUS] = values}};
+    const struct start_record record = {{[START_KIND] = START_ALERT, [START_NAME] = "", [START_STATUS] = values}};
     char first[REAL_PATH_SIZE];
 
     close_if_replaced();

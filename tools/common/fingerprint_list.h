@@ -9,7 +9,6 @@
 #include <string.h>
 
 #define FINGERPRINTS_VALUE "installation"
-#define LACKING_ADDRESS_VALUE "lacking_address" /* another value: one of --address that the machine cannot get */
 #define FINGERPRINTS_SIZE 3072U
 #define FINGERPRINT_LENGTH 8
 
@@ -21,7 +20,6 @@ enum fingerprint_kind {
     FINGERPRINT_KEY = 'K',          /* of nothing: two lists can be compared only if this is the same */
     FINGERPRINT_ARCHITECTURE = 'A', /* likewise, for the program */
     FINGERPRINT_COMMAND = 'C',      /* a file is expected on another machine only if this is the same */
-    FINGERPRINT_ADDRESSES = 'I',    /* of --address */
     FINGERPRINT_PROGRAM = 'P',
     FINGERPRINT_UNIT = 'U',     /* only its name counts. Without one, there are no variables */
     FINGERPRINT_FILE = 'F',     /* or a whole directory */

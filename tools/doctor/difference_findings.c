@@ -1,5 +1,6 @@
 #include "tools/doctor/difference_findings.h"
 
+#include "tools/common/address_values.h"
 #include "tools/common/fingerprint_list.h"
 #include "tools/common/shell_word.h"
 #include "tools/doctor/remedy.h"
@@ -220,9 +221,9 @@ static void compare_variables(struct exam *x, const struct side *waiting, const 
     }
     findings_add(x->out,
         (struct finding){FINDING_WARNING, CHECK_VARIABLES_DIFFER, waiting->member.id,
-            say("The service on %z was started with other variables than on %z, which runs the application: %z",
+            say("The service on %z was started with other values than on %z, which runs the application: %z",
                 place_of(waiting), place_of(holder), names.text),
-            say("If the difference is meant, name the variable with --may-differ. Otherwise give all machines the "
+            say("If the difference is meant, give that name to --may-differ. Otherwise give all machines the "
                 "same. "
                 "A service reads them only when it starts, so then run this on each machine that has the old ones:"),
             say("%s restart %z", is_system_unit ? "sudo systemctl" : "systemctl --user", name_as_word(&unit))});
@@ -230,14 +231,19 @@ static void compare_variables(struct exam *x, const struct side *waiting, const 
 
 static void compare_addresses(struct exam *x, const struct side *waiting, const struct side *holder)
 {
-    if (!agree_on(waiting, holder, FINGERPRINT_ADDRESSES)) {
+    const char *own = PUBLISHED(x, waiting->row, ADDRESSES_VALUE), *model = PUBLISHED(x, holder->row, ADDRESSES_VALUE);
+
+    if (!is(own, model)) {
         findings_add(x->out,
             (struct finding){FINDING_WARNING, CHECK_ADDRESS_DIFFERS, waiting->member.id,
-                say("The flag --address on %z differs from that on %z, which runs the application", place_of(waiting),
+                say("The flag --address is %s on %z, but %s on %z, which runs the application",
+                    own[0] != '\0' ? own : "missing", place_of(waiting), model[0] != '\0' ? model : "missing",
                     place_of(holder)),
-                say("Clients would not find the application after a failover. Give all machines the same, and restart "
-                    "their services. To see each member's flags:"),
-                say("dust sql 'SELECT member, other_flags FROM dust_starts' %s", x->db)});
+                say("Clients would not find the application after a failover. Give all machines the same. To see each "
+                    "member's:"),
+                say("dust sql \"SELECT member, status ->> '" ADDRESSES_VALUE
+                    "' FROM dust_starts WHERE kind = 'lock'\" %s",
+                    x->db)});
     }
 }
 

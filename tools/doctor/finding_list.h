@@ -78,6 +78,7 @@
     X(CHECK_ARCHIVE_STARTING, "archive_starting")                                                                      \
     X(CHECK_ARCHIVE_BEHIND, "archive_behind")                                                                          \
     X(CHECK_ONE_ARCHIVER, "one_archiver")                                                                              \
+    X(CHECK_FEW_WATCHERS, "few_watchers")                                                                              \
     X(CHECK_NO_ARCHIVE, "no_archive")                                                                                  \
     X(CHECK_FEED_FAILING, "feed_failing")                                                                              \
     X(CHECK_FEED_BEHIND, "feed_behind")                                                                                \

@@ -303,8 +303,31 @@ static void check_feeds(struct exam *x)
     }
 }
 
+/* Once alerts have been set up, they need two watchers, or the loss of a machine could go untold. It is only advice, because
+ * the operator may have ended them. */
+static void check_watchers(struct exam *x)
+{
+    unsigned n_known = 0, n_running = 0;
+
+    for (size_t i = x->n_starts; i < x->n_records; i++) {
+        if (is(started(x, i, START_KIND), START_ALERT)) {
+            n_known++;
+            n_running += is(started(x, i, START_STATE), START_ALIVE);
+        }
+    }
+    if (n_known != 0 && n_running < (x->n_members > 1 ? 2U : 1U)) {
+        findings_add(
+            x->out, (struct finding){FINDING_ADVICE, CHECK_FEW_WATCHERS, 0,
+                        say(n_running == 0 ? "No machine sends alerts any more"
+                                           : "Only one machine sends alerts, so nobody would be told of its loss"),
+                        say("Give --alert to `dust setup` on every machine, or run this on each:"),
+                        say("dust doctor %s --alert TARGET", x->db)});
+    }
+}
+
 void services_check(struct exam *x)
 {
     check_archives(x);
+    check_watchers(x);
     check_feeds(x);
 }

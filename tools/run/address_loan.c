@@ -1,10 +1,14 @@
 #include "tools/run/address_loan.h"
 
 #include <poll.h>
+#include <stdio.h>
+#include <stdlib.h>
 
+#include "tools/common/address_values.h"
 #include "tools/common/complain.h"
-#include "tools/common/fingerprint_list.h"
+#include "tools/dust/config_file.h"
 #include "tools/dust/own_start.h"
+#include "tools/dust/pasted.h"
 #include "tools/run/floating_ip.h"
 #include "tools/run/lending.h"
 #include "tools/run/signals.h"
@@ -15,35 +19,87 @@
 #define PUBLISH_MS 2000U
 #define EXPIRY_MS (FLOATING_LIFETIME_MAX_S * 1000 + FLOATING_EXPIRY_SLACK_MS)
 
-static struct {
+struct addresses {
     struct floating_ip ips[SELECTION_MAX];
     unsigned n;
+};
+
+static struct {
+    struct addresses given;
     const char *directory;
-    uint64_t stop_ms;            /* 0: nothing is lent */
+    const char *flags_path; /* not NULL: the addresses are those of this file, from which `dust address` has them too */
+    uint64_t stop_ms;       /* 0: nothing is lent */
     uint64_t inherited_until_ms; /* a former process's addresses may be there until then */
 } loan;
 
+static int compare_ips(const void *a, const void *b)
+{
+    return strcmp(((const struct floating_ip *)a)->text, ((const struct floating_ip *)b)->text);
+}
+
+/* Returns them in a form that is the same on every machine. */
+static const char *text_of(struct addresses all, char out[ADDRESSES_TEXT_SIZE])
+{
+    size_t n = 0;
+
+    qsort(all.ips, all.n, sizeof all.ips[0], compare_ips);
+    out[0] = '\0';
+    for (unsigned i = 0; i < all.n && n < ADDRESSES_TEXT_SIZE; i++) {
+        n += (size_t)snprintf(out + n, ADDRESSES_TEXT_SIZE - n, "%s%s", i != 0 ? " " : "", all.ips[i].text);
+    }
+    return out;
+}
+
+/* False: the file cannot be read, or has a value that is no address. */
+static bool read_flags(const char *path, struct addresses *out)
+{
+    static struct config flags;
+    bool is_valid = config_load(path, &flags, NULL) == DUST_OK;
+
+    out->n = 0;
+    for (const struct config_line *line = flags.lines; is_valid && line < flags.lines + flags.n; line++) {
+        if (line->name != NULL && line->value != NULL && strcmp(line->name, "--address") == 0) {
+            char value[INET6_ADDRSTRLEN + 1];
+            size_t n;
+            const char *start = pasted_trim(line->value, SYNTAX_PLAIN, &n);
+
+            snprintf(value, sizeof value, "%.*s", (int)n, start);
+            is_valid = out->n < SELECTION_MAX && floating_ip_read(value, &out->ips[out->n++]);
+        }
+    }
+    config_free(&flags);
+    return is_valid;
+}
+
 int address_loan_init(const struct request *r)
 {
+    char given[ADDRESSES_TEXT_SIZE], listed[ADDRESSES_TEXT_SIZE];
+    struct addresses in_file;
     int rv = EXIT_OK;
 
     if (r->addresses.n != 0 && r->data == NULL) {
         return complain(EXIT_USAGE, "--address follows the program of --data. Give --data DIR too");
     }
     for (unsigned i = 0; rv == EXIT_OK && i < r->addresses.n; i++) {
-        rv = floating_ip_parse(r->addresses.items[i], &loan.ips[i]);
+        rv = floating_ip_parse(r->addresses.items[i], &loan.given.ips[i]);
     }
-    loan.n = r->addresses.n;
+    loan.given.n = r->addresses.n;
     loan.directory = r->data;
+
+    /* Others than the file's have come from the command line, which outranks it. */
+    if (rv == EXIT_OK && r->data != NULL && r->config_path != NULL && read_flags(r->config_path, &in_file) &&
+        strcmp(text_of(in_file, listed), text_of(loan.given, given)) == 0) {
+        loan.flags_path = r->config_path;
+    }
     return rv;
 }
 
 /* Returns the first address that is in this state, or NULL. */
 static const struct floating_ip *find(enum floating_presence presence)
 {
-    for (unsigned i = 0; i < loan.n; i++) {
-        if (floating_ip_presence(&loan.ips[i], NULL) == presence) {
-            return &loan.ips[i];
+    for (unsigned i = 0; i < loan.given.n; i++) {
+        if (floating_ip_presence(&loan.given.ips[i], NULL) == presence) {
+            return &loan.given.ips[i];
         }
     }
     return NULL;
@@ -90,7 +146,7 @@ void address_loan_inherit(void)
 
 static bool is_any_present(void)
 {
-    if (loan.n == 0) {
+    if (loan.given.n == 0) {
         return clock_ms() < loan.inherited_until_ms && floating_ip_any_is_held();
     }
     return find(FLOATING_HELD) != NULL;
@@ -102,9 +158,9 @@ static const struct floating_ip *find_lacking(void)
     if (loan.stop_ms != 0) {
         return find(FLOATING_ABSENT);
     }
-    for (unsigned i = 0; i < loan.n; i++) {
-        if (!lending_has_keeper() || floating_ip_interface(&loan.ips[i]) == 0) {
-            return &loan.ips[i];
+    for (unsigned i = 0; i < loan.given.n; i++) {
+        if (!lending_has_keeper() || floating_ip_interface(&loan.given.ips[i]) == 0) {
+            return &loan.given.ips[i];
         }
     }
     return NULL;
@@ -113,17 +169,26 @@ static const struct floating_ip *find_lacking(void)
 void address_loan_publish(void)
 {
     static uint64_t published_ms;
-    const struct floating_ip *lacking;
+    const struct floating_ip *lacking = NULL;
+    bool is_first = published_ms == 0;
+    char text[ADDRESSES_TEXT_SIZE];
+    struct addresses in_file;
 
-    /* The first call only starts the clock, because `dust address` needs a moment to connect. */
-    if (published_ms == 0) {
-        published_ms = clock_ms();
-    }
-    if (loan.n == 0 || clock_ms() - published_ms < PUBLISH_MS) {
+    if (!is_first && clock_ms() - published_ms < PUBLISH_MS) {
         return;
     }
     published_ms = clock_ms();
-    lacking = find_lacking();
+
+    /* `dust setup` changes the addresses without restarting the application. */
+    if (loan.flags_path != NULL && read_flags(loan.flags_path, &in_file)) {
+        loan.given = in_file;
+    }
+
+    /* `dust address` needs a moment to connect. */
+    if (!is_first) {
+        lacking = find_lacking();
+    }
+    (void)own_start_publish(ADDRESSES_VALUE, text_of(loan.given, text));
     (void)own_start_publish(LACKING_ADDRESS_VALUE, lacking != NULL ? lacking->text : NULL);
 }
 

@@ -33,7 +33,7 @@ bool address_loan_begin(struct lock_claim *claim, bool (*tick)(void *ctx), void 
 /* This process is about to take over the lock of one that has died on this machine. */
 void address_loan_inherit(void);
 
-/* Tells the doctors if an address is missing here, or would be after a failover. Call it several times a second. */
+/* Follows the file of flags, and tells the doctors of the addresses, and of one that is missing. Call it several times a second. */
 void address_loan_publish(void);
 
 void address_loan_recall(void);

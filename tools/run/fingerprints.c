@@ -93,19 +93,6 @@ static struct digest digest_of_words(char *const *words)
     return all;
 }
 
-/* Their order means nothing. */
-static struct digest digest_of_addresses(const struct selection *addresses)
-{
-    struct digest all = {0};
-
-    for (unsigned i = 0; i < addresses->n; i++) {
-        struct digest one = digest_of_text(addresses->items[i]);
-
-        sodium_add(all.bytes, one.bytes, sizeof all.bytes);
-    }
-    return all;
-}
-
 static void add_program(struct survey *s)
 {
     const char *path = plan->program.path;
@@ -185,10 +172,12 @@ static void publish(void)
     add(&s, FINGERPRINT_KEY, digest_of_text(""), "");
     add(&s, FINGERPRINT_ARCHITECTURE, digest_of_text(machine.machine), "");
     add(&s, FINGERPRINT_COMMAND, digest_of_words(plan->program.words), "");
-    add(&s, FINGERPRINT_ADDRESSES, digest_of_addresses(&plan->host.request->addresses), "");
     add_program(&s);
     if (service_manager_unit() != NULL) {
         add_line(&s, FINGERPRINT_UNIT, FINGERPRINT_ANY, service_manager_unit());
+
+        /* Outside a unit, each machine's command line is written by itself, and often has its own address. */
+        add(&s, FINGERPRINT_VARIABLE, digest_of_words(plan->program.words), "ExecStart");
     }
     named_files_visit(add_named_file, &s);
     add_variables(&s);

@@ -257,20 +257,26 @@ static const char *special_kind(const struct floating_ip *ip)
     return NULL;
 }
 
-int floating_ip_parse(const char *value, struct floating_ip *out)
+bool floating_ip_read(const char *value, struct floating_ip *out)
 {
     bool is_v6 = strchr(value, ':') != NULL;
-    const char *kind;
 
     *out = (struct floating_ip){.family = is_v6 ? AF_INET6 : AF_INET, .size = is_v6 ? 16 : 4};
+    return inet_pton(out->family, value, out->bytes) == 1 &&
+           inet_ntop(out->family, out->bytes, out->text, sizeof out->text) != NULL;
+}
+
+int floating_ip_parse(const char *value, struct floating_ip *out)
+{
+    const char *kind;
+
     if (strchr(value, '/') != NULL) {
         return complain(EXIT_USAGE, "--address %s: leave out the prefix length. dust finds the network itself", value);
     }
-    if (inet_pton(out->family, value, out->bytes) != 1) {
+    if (!floating_ip_read(value, out)) {
         return complain(EXIT_USAGE,
             "--address: '%s' is not an IP address. Give one such as 10.0.0.50 or fd00::50, and no name or port", value);
     }
-    inet_ntop(out->family, out->bytes, out->text, sizeof out->text);
     kind = special_kind(out);
     return kind != NULL ? complain(EXIT_USAGE, "--address %s is %s. " USE_FREE, value, kind) : EXIT_OK;
 }

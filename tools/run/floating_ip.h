@@ -28,6 +28,9 @@ struct floating_ip {
 
 enum floating_presence { FLOATING_ABSENT, FLOATING_HELD, FLOATING_OWN, FLOATING_UNKNOWN };
 
+/* False: it is no IP address. */
+bool floating_ip_read(const char *value, struct floating_ip *out);
+
 /* Refuses what can be no such address on any machine. Returns an exit code, after complaining. */
 int floating_ip_parse(const char *value, struct floating_ip *out);
 

@@ -215,4 +215,8 @@ void named_files_visit(named_file_fn visit, void *ctx)
     }
     snprintf(by_name, sizeof by_name, "/etc/%s", plan->files->lock);
     visit_name(&v, by_name);
+
+    /* As with /var/lib/powerdns and /etc/powerdns, for the unit pdns. */
+    snprintf(by_name, sizeof by_name, "/etc/%.*s", NAME_MAX, patterns_file_name(plan->files->base));
+    visit_name(&v, by_name);
 }

@@ -2,7 +2,8 @@
  * and its unit name. One thread at a time.
  *
  * A file counts if a word of the command names it, or a part of a word, as in --config=FILE or `sh -c`. Under a unit, so do its
- * EnvironmentFile, a file that a variable names, and /etc/NAME for the lock's name. A directory counts only below /etc.
+ * EnvironmentFile, a file that a variable names, and /etc/NAME for the names of the lock and of the data's directory.
+ * A directory counts only below /etc.
  * What dust replicates does not count, nor does what the program writes outside /etc. */
 #ifndef DUST_TOOLS_RUN_NAMED_FILES_H
 #define DUST_TOOLS_RUN_NAMED_FILES_H

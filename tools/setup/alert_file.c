@@ -7,17 +7,9 @@
 #include "tools/common/complain.h"
 #include "tools/dust/config_file.h"
 #include "tools/setup/dialog.h"
-#include "vfs/util/text_match.h"
 
 #define BEGINNING ALERT_VARIABLE "=\""
 #define ESCAPED "\\\"$`"
-
-const char *alert_file_path(const char *flags_path)
-{
-    size_t n = strlen(flags_path) - (ends_with(flags_path, CONFIG_SUFFIX) ? strlen(CONFIG_SUFFIX) : 0);
-
-    return formatted("%.*s.alert", (int)n, flags_path);
-}
 
 const char *alert_file_text(const char *target)
 {

@@ -6,9 +6,7 @@
 #define DUST_TOOLS_SETUP_ALERT_FILE_H
 
 #define ALERT_VARIABLE "DUST_ALERT"
-
-/* The file that belongs to a file of flags. */
-const char *alert_file_path(const char *flags_path);
+#define ALERT_SUFFIX ".alert"
 
 const char *alert_file_text(const char *target);
 

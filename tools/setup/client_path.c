@@ -74,7 +74,7 @@ void client_path_find(struct client_path *path, const char *flags_path, const ch
     for (const struct config_line *line = flags.lines; line < flags.lines + flags.n; line++) {
         bool is_address = line->name != NULL && line->value != NULL && strcmp(line->name, "--address") == 0;
 
-        if (is_address && all->n < SELECTION_MAX && floating_ip_parse(unquoted(line->value), &ip) == 0) {
+        if (is_address && all->n < SELECTION_MAX && floating_ip_read(unquoted(line->value), &ip)) {
             find_open_ports(ip.text, ports, path->ports[all->n]);
             all->items[all->n++] = formatted("%s", ip.text);
         }

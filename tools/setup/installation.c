@@ -29,6 +29,7 @@
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/text_match.h"
 
 #define PUBLIC_MODE 0644
 #define PRIVATE_MODE 0600
@@ -185,9 +186,11 @@ static int lock_directory(const char *directory)
     return EXIT_OK;
 }
 
-static const char *beside_flags(const struct installation *in, const char *suffix)
+const char *installation_file_beside(const char *flags_path, const char *suffix)
 {
-    return formatted("%.*s%s", (int)(strlen(in->flags_path) - strlen(CONFIG_SUFFIX)), in->flags_path, suffix);
+    size_t n = strlen(flags_path) - (ends_with(flags_path, CONFIG_SUFFIX) ? strlen(CONFIG_SUFFIX) : 0);
+
+    return formatted("%.*s%s", (int)n, flags_path, suffix);
 }
 
 /* Finds a set-up's unit and user, locks out another `dust setup`, and reads the step and the flags that an earlier run
@@ -216,9 +219,9 @@ int installation_open(struct installation *in, const struct request *r, const ch
     }
     in->flags_path =
         formatted("%s/%s" CONFIG_SUFFIX, real_path(config_directory(directory), (char[REAL_PATH_SIZE]){0}), in->name);
-    in->key_path = beside_flags(in, ".key");
-    in->archive_key_path = beside_flags(in, ".archive-key");
-    in->step_path = beside_flags(in, ".step");
+    in->key_path = installation_file_beside(in->flags_path, ".key");
+    in->archive_key_path = installation_file_beside(in->flags_path, ".archive-key");
+    in->step_path = installation_file_beside(in->flags_path, ".step");
     read_step(in);
 
     /* Without a unit, the owner of the key file says which user an earlier run has chosen. */
@@ -233,7 +236,9 @@ int installation_open(struct installation *in, const struct request *r, const ch
         return complain(
             EXIT_FAILED, "%s has no --data, so it is not from `dust setup`. Choose another name", in->flags_path);
     }
-    return in->has_flags && !r->undo ? alert_file_read(alert_file_path(in->flags_path), &in->alert) : EXIT_OK;
+    return in->has_flags && !r->undo
+               ? alert_file_read(installation_file_beside(in->flags_path, ALERT_SUFFIX), &in->alert)
+               : EXIT_OK;
 }
 
 /* ---- what it has ---- */
@@ -305,7 +310,7 @@ int installation_save_flags(struct installation *in)
     assert(!in->request->prints);
     if (!save_secret(in->key_path, in->keys, in->user) ||
         !save_secret(in->archive_key_path, in->archive_keys, in->user) ||
-        !save_secret(alert_file_path(in->flags_path), alert, alert_owner)) {
+        !save_secret(installation_file_beside(in->flags_path, ALERT_SUFFIX), alert, alert_owner)) {
         return EXIT_FAILED;
     }
     in->has_flags = true;
@@ -363,7 +368,7 @@ int installation_delete_files(struct installation *in)
     if (in->archive_keys != NULL && installation_delete_file(in->archive_key_path) != EXIT_OK) {
         return EXIT_FAILED;
     }
-    if (installation_delete_file(alert_file_path(in->flags_path)) != EXIT_OK ||
+    if (installation_delete_file(installation_file_beside(in->flags_path, ALERT_SUFFIX)) != EXIT_OK ||
         installation_delete_file(in->flags_path) != EXIT_OK) {
         return EXIT_FAILED;
     }

@@ -42,6 +42,9 @@ struct installation {
 /* Finds the unit, and reads what is there. It keeps another `dust setup` out until this one ends. */
 int installation_open(struct installation *in, const struct request *r, const char *name);
 
+/* The path of another of the files above. It lasts until the command ends. */
+const char *installation_file_beside(const char *flags_path, const char *suffix);
+
 /* The directory of --data, which may be NULL, and the first database of its member. */
 const char *installation_data(const struct installation *in);
 const char *installation_member(const struct installation *in);

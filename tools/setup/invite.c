@@ -62,7 +62,7 @@ static int add_archive_keys(const struct config *own, struct config *out)
 static int add_alert(const char *flags_path, struct config *out)
 {
     const char *target;
-    int rv = alert_file_read(alert_file_path(flags_path), &target);
+    int rv = alert_file_read(installation_file_beside(flags_path, ALERT_SUFFIX), &target);
 
     if (target != NULL && !(invitation_carries("--alert", target) && config_add(out, "--alert", target))) {
         log_warning("--alert is left out, because it is a command. Give it to `dust setup` on each machine");

@@ -12,8 +12,8 @@
 #include "tools/dust/flag_table.h"
 #include "tools/dust/flags.h"
 #include "tools/file_replication/settings.h"
-#include "tools/run/address.h"
 #include "tools/run/health_check.h"
+#include "tools/setup/address_checks.h"
 #include "tools/setup/addresses.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/inspection.h"
@@ -62,28 +62,6 @@ static bool take_given_addresses(struct installation *in)
         is_taken = add_once(&in->flags, "--address", given->items[i]);
     }
     return is_taken;
-}
-
-/* Refuses an address that this machine could not have. In a new cluster no host may have it yet. */
-static int check_addresses(const struct installation *in, bool is_new_cluster)
-{
-    for (const struct config_line *line = in->flags.lines; line < in->flags.lines + in->flags.n; line++) {
-        if (in->only_votes || line->name == NULL || line->value == NULL || strcmp(line->name, "--address") != 0) {
-            continue;
-        }
-        if (address_check(unquoted(line->value)) != EXIT_OK) {
-            return EXIT_USAGE;
-        }
-
-        /* A container may lack these rights even for root. The unit would then lack them too. */
-        if (in->unit.name != NULL && address_check_privilege() != EXIT_OK) {
-            return EXIT_FAILED;
-        }
-        if (is_new_cluster && address_is_answered_elsewhere(unquoted(line->value))) {
-            return complain(EXIT_FAILED, "another host has the address %s. Give --address a free one", line->value);
-        }
-    }
-    return EXIT_OK;
 }
 
 static int take_alert(struct installation *in)
@@ -144,7 +122,8 @@ static bool takes_archive(const struct installation *in, const struct config *in
 {
     char path[PATH_MAX];
 
-    if (config_get(&in->flags, "--archive") != NULL) {
+    /* A machine that only votes runs as root. The others could not read what it wrote to a directory. */
+    if (in->only_votes || config_get(&in->flags, "--archive") != NULL) {
         return false;
     }
     for (const struct config_line *line = invitation->lines; line < invitation->lines + invitation->n; line++) {
@@ -331,7 +310,7 @@ int plan_first_machine(struct installation *in)
         rv = choose_address(in, NULL);
     }
     if (rv == EXIT_OK) {
-        rv = check_addresses(in, true);
+        rv = address_checks_run(in, "");
     }
     if (rv != EXIT_OK) {
         return rv;
@@ -394,12 +373,14 @@ static int check_archive_key_is_new(struct installation *in)
  * the operator. */
 int plan_joining_machine(struct installation *in, const struct config *invitation)
 {
+    const char *known;
     int rv;
 
     if (!in->has_flags) {
         config_add(&in->flags, NULL, HEADING);
     }
     take_invitation(in, invitation);
+    known = address_checks_list(&in->flags);
     rv = take_given_flags(in);
     if (rv == EXIT_OK && installation_data(in)[0] != '/') {
         rv = complain(EXIT_FAILED, "the invitation has no absolute path for the data. Add --data DIR");
@@ -414,7 +395,7 @@ int plan_joining_machine(struct installation *in, const struct config *invitatio
         rv = choose_members(in);
     }
     if (rv == EXIT_OK) {
-        rv = check_addresses(in, false);
+        rv = address_checks_run(in, known);
     }
     if (rv == EXIT_OK) {
         rv = check_archive_key_is_new(in);
@@ -433,10 +414,11 @@ int plan_joining_machine(struct installation *in, const struct config *invitatio
 int plan_update(struct installation *in)
 {
     const char *before = formatted("%z", config_text(&in->flags)), *data = formatted("%s", installation_data(in));
+    const char *known = address_checks_list(&in->flags);
     int rv = take_given_flags(in);
 
     if (rv == EXIT_OK) {
-        rv = check_addresses(in, false);
+        rv = address_checks_run(in, known);
     }
     if (rv != EXIT_OK) {
         return rv;
@@ -453,7 +435,7 @@ int plan_update(struct installation *in)
     }
     in->has_new_flags = strcmp(before, formatted("%z", config_text(&in->flags))) != 0;
     if (in->step == STEP_NONE && in->has_new_flags) {
-        print_line("The new flags apply from the next start. Give the other machines the same.");
+        print_line("The new flags apply from the next start, and --address at once. Give the other machines the same.");
     }
     return check_unit(in);
 }

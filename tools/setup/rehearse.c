@@ -18,8 +18,6 @@
 #include "raft/net/roster.h"
 #include "tools/alert/target.h"
 #include "tools/common/complain.h"
-#include "tools/common/first_database.h"
-#include "tools/common/member_path.h"
 #include "tools/common/text.h"
 #include "tools/dust/examination.h"
 #include "tools/dust/promotion.h"
@@ -274,16 +272,20 @@ static int give_up(struct rehearsal *h, const struct visit *failed, const char *
     return EXIT_FAILED;
 }
 
-/* The test runs as the member's user, as the real alerts do. */
+/* The test runs as the service's user, as the real alerts do. `dust setup` has given that user the key file, in a directory
+ * that only root can change. */
 static bool send_test_alert(const struct rehearsal *h)
 {
     const struct request *r = h->request;
-    struct stat member;
+    const char *key_path = installation_file_beside(r->config_path, ".key");
+    struct stat key;
 
-    if (geteuid() != 0 || stat(first_database_named(r->args[0], (char[REAL_PATH_SIZE]){0}), &member) != 0) {
-        member.st_uid = geteuid();
+    if (lstat(key_path, &key) != 0) {
+        complain(
+            EXIT_FAILED, "cannot tell the service's user, because %s is missing. Run `dust setup` again", key_path);
+        return false;
     }
-    return child_run_with(member.st_uid, formatted(ALERT_VARIABLE "=%s", h->alert),
+    return child_run_with(key.st_uid, formatted(ALERT_VARIABLE "=%s", h->alert),
         WORDS("env", formatted("%s=1", ALERT_TEST_VARIABLE), own_program(), "doctor", "--config", r->config_path),
         NULL);
 }
@@ -327,7 +329,8 @@ int run_rehearse(struct request *r)
 
     setvbuf(stdout, NULL, _IOLBF, 0);
     h.request = r;
-    rv = r->config_path != NULL ? alert_file_read(alert_file_path(r->config_path), &h.alert) : EXIT_OK;
+    rv = r->config_path != NULL ? alert_file_read(installation_file_beside(r->config_path, ALERT_SUFFIX), &h.alert)
+                                : EXIT_OK;
     if (rv == EXIT_OK) {
         rv = program_lock_open(&h.lock, r, r->args[0], r->lock);
     }

@@ -30,13 +30,13 @@ static const char *text_of(const struct installation *in, enum side_unit which)
     if (which == SIDE_ADDRESS) {
         return unit_for_address(&in->unit, installation_config(in));
     }
-    return unit_for_alerts(&in->unit, installation_config(in), alert_file_path(in->flags_path));
+    return unit_for_alerts(&in->unit, installation_config(in), installation_file_beside(in->flags_path, ALERT_SUFFIX));
 }
 
 void side_units_print(const struct installation *in)
 {
     if (in->alert != NULL) {
-        print_line("%s will have the target of the alerts.", alert_file_path(in->flags_path));
+        print_line("%s will have the target of the alerts.", installation_file_beside(in->flags_path, ALERT_SUFFIX));
     }
     for (enum side_unit which = 0; in->unit.name != NULL && which < SIDE_UNITS; which++) {
         struct unit u = unit_of(in, which);
@@ -57,7 +57,7 @@ void side_units_print_commands(const struct installation *in)
     if (is_wanted(in, SIDE_ALERT)) {
         print_line("For the alerts, let it run this too, as the same user as the member:");
         print_line("    . %s && export " ALERT_VARIABLE " && exec dust doctor --config %s",
-            quoted(alert_file_path(in->flags_path)), installation_config(in));
+            quoted(installation_file_beside(in->flags_path, ALERT_SUFFIX)), installation_config(in));
     }
 }
 
