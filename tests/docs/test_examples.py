@@ -188,9 +188,12 @@ def test_the_readme_has_no_example_without_a_test():
 
     # tests/packages/test_setup_systemd.py runs the lines of this page, which names the other flags below them.
     setup = (ROOT / "docs" / "setup.md").read_text()
-    health = re.search(r" --files \S+ --health (\S+)", found[-1].text)
+    health = re.search(r" --files \S+ --health (\S+) \\\n +(--address .*)", found[-1].text)
     assert found[-1].text.replace(health[0], "") == next(blocks(setup)).text
     assert f"`{health[1]}`" in setup
+
+    # test_operator_systemd.py runs the line of this one.
+    assert health[2] in next(blocks((ROOT / "docs" / "production.md").read_text())).text
 
 
 @pytest.mark.parametrize("page", [GETTING_STARTED, EXTENSION, CHANGES], ids=lambda page: page.name)

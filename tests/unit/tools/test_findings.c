@@ -40,7 +40,8 @@ struct fact {
 
 static const struct fact healthy[] = {S("id", "1"), S("address", "db1:4001"), S("key", "none"), S("role", "leader"),
     S("leader_id", "1"), S("caught_up", "1"), VOTER(0, "1"), VOTER(1, "2"), VOTER(2, "3"), M(0, "is_self", "1"),
-    M(0, "is_leader", "1"), A("target", "file:///a b"), A("state", "uploading"), END};
+    M(0, "is_leader", "1"), A("target", "file:///a b"), A("state", "uploading"), H(1, "archive_lag_ms", "0"),
+    H(2, "archive_lag_ms", "0"), END};
 
 static const char *value(void *changes, enum fact_table table, size_t row, const char *column)
 {
@@ -148,7 +149,11 @@ static void test_versions_and_the_write_lock(void **state)
 static void test_archives(void **state)
 {
     (void)state;
-    EXPECT("advice no_archive 0: dust archive a.db --archive s3://BUCKET/PREFIX", A("target", NULL));
+    EXPECT("advice no_archive 0: dust archive a.db --archive s3://BUCKET/PREFIX", A("target", NULL),
+        H(1, "archive_lag_ms", NULL), H(2, "archive_lag_ms", NULL));
+    EXPECT("warning one_archiver 1: dust archive a.db --archive 'file:///a b'", H(1, "archive_lag_ms", NULL),
+        H(2, "archive_lag_ms", NULL));
+    EXPECT("", H(1, "archive_lag_ms", NULL), H(2, "id", NULL));
     EXPECT("", A("target", NULL), H(1, "archive_lag_ms", "60000"));
     EXPECT("warning archive_behind 2: dust doctor a.db", H(1, "archive_lag_ms", "60001"));
     EXPECT(
