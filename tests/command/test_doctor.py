@@ -42,6 +42,8 @@ def test_its_commands_make_a_cluster_healthy(box):
     assert down["level"] == "warning" and c.address in down["problem"]
     run("remove", str(down["member"]), b.path)
     run(*shlex.split(finds(b.path, "voters")["command"])[1:])
+    wait_until("one archiver is too few", lambda: "one_archiver" in doctor(b.path)[1], every=0.3)
+    Service(box, "archive", b.path, "--archive", "file://" + box.path("archive"))
     wait_until("only the first member's command line is left", lambda: list(doctor(b.path)[1]) == ["cannot_rejoin"],
                every=0.3)
 

@@ -59,7 +59,7 @@ ARGUMENTS = {"run": "-- printenv DUST_DB DUST_MEMBER", "restore": "app.db new.db
 # The library's options are checked as they come, so the value that is replaced has to be valid.
 VALID = {"HOST:PORT": "127.0.0.1:1", "N": "1", "DURATION": "1s", "SIZE": "1M"}
 ONLY_ONCE = {("history", "--archive"), ("ready", "--lock"), ("transfer", "--lock"), ("diff", "--index"),
-             ("diff", "--at"), ("diff", "--before"), ("rehearse", "--lock")}
+             ("diff", "--at"), ("diff", "--before"), ("rehearse", "--lock"), ("setup", "--alert")}
 # No value of these is refused. The tests below watch what they do.
 WATCHED = {"--files", "--files-exclude", "--http-allow-origin", "--grep"}
 
@@ -99,7 +99,7 @@ def test_each_value_twice_and_as_it_is_pasted(box):
         else:
             first = flag.argument.split("|")[0] if "|" in flag.argument else VALID.get(flag.argument, OTHER)
             assert re.sub(".*only the last one counts\n", "", said(first, BAD)) == expected, (name, flag)
-        if flag.argument in ("URL", "CHECK"):
+        if flag.argument in ("URL", "CHECK", "TARGET"):
             url = "file://" + box.path("x") if flag.name in ("--archive", "--to") else "http://" + member.address
             for separator in " ", ",", ", ", ";", "\n":
                 assert "two URLs" in said(url + separator + url), (name, flag)
@@ -107,7 +107,7 @@ def test_each_value_twice_and_as_it_is_pasted(box):
 
 def test_what_selects_may_be_repeated():
     assert {flag.name for flag in rows() if "may be repeated" in flag.help} == WATCHED | {
-        "--archive", "--to", "--join", "--db", "--table", "--database", "--clients"}
+        "--archive", "--to", "--join", "--db", "--table", "--database", "--clients", "--address", "--may-differ"}
 
 
 def test_lists_are_joined_and_settings_replaced(box):
