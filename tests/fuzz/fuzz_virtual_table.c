@@ -21,6 +21,8 @@ static void check_definitions(const char *virtual_sql, const char *sql)
     check(virtual_table_role("docs", virtual_sql, "notes_content", sql) == ROLE_NONE);
     check(virtual_table_role("docs", virtual_sql, "docs_content", sql) != ROLE_INDEX);
     check(virtual_table_role("docs", virtual_sql, "docs_docsize", sql) != ROLE_CONTENT);
+    check(virtual_table_storage(virtual_sql, "archive", sql) != STORAGE_CERTAIN);
+    check(virtual_table_storage(virtual_sql, "chunks", sql) != STORAGE_NO);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -58,9 +58,13 @@ static int open_reader(struct printer *p, struct err *e)
     int rv;
 
     p->since_ms = clock_ms();
-    while (
-        ((rv = feed_reader_open(&p->query, &p->reader, e)) == DUST_NOTFOUND || rv == DUST_AGAIN) && !gives_up(p, e)) {
+    rv = feed_reader_open(&p->query, &p->reader, e);
+    while ((rv == DUST_NOTFOUND || rv == DUST_AGAIN) && !gives_up(p, e)) {
         poll(NULL, 0, LOOK_MS);
+
+        /* By now the feed's end may lie after commits that were made during the wait. */
+        rv = p->query.after == NULL ? feed_reader_open_at_start(&p->query, &p->reader, e)
+                                    : feed_reader_open(&p->query, &p->reader, e);
     }
     return rv;
 }

@@ -11,6 +11,7 @@
 
 static const struct request *request; /* NULL: no feed */
 static struct feed *feed;
+static struct feed_cursor start;
 static struct webhook_options webhook_options;
 static struct webhook *webhook;
 
@@ -56,17 +57,20 @@ static void log_once(const char *what, const struct err *e, void (*log)(const ch
 void feeding_tick(const char *path, void (*log)(const char *line))
 {
     static struct feed_options options;
+    static bool has_tried;
     struct err e;
 
     if (request != NULL && feed == NULL) {
-        options = (struct feed_options){path, NULL, request->changes_keep, log};
-        if (archive_library_api(&options.api) == EXIT_OK && feed_start(&options, &feed, &e) != DUST_OK) {
+        options = (struct feed_options){path, NULL, request->changes_keep, log, has_tried};
+        has_tried = true;
+        if (archive_library_api(&options.api) == EXIT_OK && feed_start(&options, &feed, &start, &e) != DUST_OK) {
             log_once("change feed", &e, log);
         }
     }
     if (feed != NULL && webhook_options.url != NULL && webhook == NULL) {
         webhook_options.path = path;
         webhook_options.log = log;
+        webhook_options.start = start;
         if (webhook_start(&webhook_options, &webhook, &e) != DUST_OK) {
             log_once("webhook", &e, log);
         }

@@ -1,6 +1,9 @@
 /* Several databases cannot be held at one version. They are copied one after another, and the log then brings each of them to the
  * index of the last, as in a restore (tools/archive/upload/copier.c).
  *
+ * A first start pins up to PINS_MAX of them before it copies any. So the last index is known at once, and what is committed during
+ * the copy is left for the follower to report. With more databases, beginning.h has to report a gap if there is such a commit.
+ *
  * Invariant: when it commits, every copy is as its database was at one index, and nothing up to that index has been reported twice.
  *
  * Failure cases
@@ -19,6 +22,7 @@
 #define COMMIT_EVERY 32u /* reads, in a first start */
 #define WAIT_MS 10000u   /* for a database that has just woken up, or for the log */
 #define LOOK_MS 10
+#define PINS_MAX 64U /* each keeps a database awake, and takes descriptors */
 
 _Static_assert(READ_SIZE <= LOG_RECORDS_MAX, "the pages are read into the buffer for records");
 
@@ -28,6 +32,14 @@ struct round {
     struct source_list list;
     struct ledger known; /* the accounts as consumers know them; only their ids and names count */
     uint64_t end;        /* no copy is newer than this index */
+
+    struct beginning *beginning;
+    struct pin {
+        sqlite3 *db;
+        struct pinned pinned;
+        const char *name;
+    } pins[PINS_MAX]; /* the databases that wait to be copied */
+    size_t n_pins;
 };
 
 static int check_is_running(const struct round *r, struct err *e)
@@ -109,8 +121,19 @@ static int note_present(struct round *r, struct err *e)
     return rv;
 }
 
-/* Brings the copy of one listed database up to date. */
-static int copy_listed(struct round *r, const struct source_database *wanted, struct err *e)
+/* Handles the failure `rv` to copy a database. If it was dropped meanwhile, that is no failure, but the replay has to
+ * include the drop. */
+static int excuse_if_dropped(struct round *r, uint64_t id, const char *name, int rv, struct err *e)
+{
+    if (!r->f->store.has_failed && source_is_dropped(r->f->member, id)) {
+        return note_present(r, e);
+    }
+    err_add(e, " (while copying %s)", name);
+    return rv;
+}
+
+/* Adds a listed database to the pins, unless its copy needs no pages. */
+static int pin_listed(struct round *r, const struct source_database *wanted, struct err *e)
 {
     uint64_t until = clock_ms() + WAIT_MS;
     struct pinned pinned;
@@ -143,17 +166,31 @@ static int copy_listed(struct round *r, const struct source_database *wanted, st
         }
         poll(NULL, 0, LOOK_MS);
     }
-    if (rv == DUST_OK) {
-        rv = copy_pinned(r, db, &pinned, e);
-    }
-
-    /* If it was dropped meanwhile, that is no failure, but the replay has to include the drop. */
-    if (rv != DUST_OK && !r->f->store.has_failed && source_is_dropped(r->f->member, wanted->id)) {
-        return note_present(r, e);
-    }
     if (rv != DUST_OK) {
-        err_add(e, " (while copying %s)", wanted->name);
+        return excuse_if_dropped(r, wanted->id, wanted->name, rv, e);
     }
+    r->pins[r->n_pins++] = (struct pin){db, pinned, wanted->name};
+    r->end = pinned.version.index > r->end ? pinned.version.index : r->end;
+    return DUST_OK;
+}
+
+/* Copies the pinned databases unless `rv` is a failure, and closes them all. */
+static int copy_pins(struct round *r, int rv, struct err *e)
+{
+    if (rv == DUST_OK) {
+        beginning_note_pins(r->beginning, r->f, r->end);
+    }
+    for (const struct pin *p = r->pins; p < r->pins + r->n_pins; p++) {
+        if (rv != DUST_OK) {
+            sqlite3_close(p->db);
+            continue;
+        }
+        rv = copy_pinned(r, p->db, &p->pinned, e);
+        if (rv != DUST_OK) {
+            rv = excuse_if_dropped(r, p->pinned.version.database, p->name, rv, e);
+        }
+    }
+    r->n_pins = 0;
     return rv;
 }
 
@@ -185,12 +222,32 @@ static int replay(struct round *r, struct err *e)
 
 static int copy_all(struct round *r, struct err *e)
 {
+    size_t at_once = follower_has_started(r->f) ? 1 : PINS_MAX; /* a merged event has every change anyway */
     int rv = note_present(r, e);
 
     for (size_t i = 0; rv == DUST_OK && i < r->list.n; i++) {
-        rv = copy_listed(r, &r->list.at[i], e);
+        rv = pin_listed(r, &r->list.at[i], e);
+        if (r->n_pins == at_once) {
+            rv = copy_pins(r, rv, e);
+        }
     }
+    rv = copy_pins(r, rv, e);
     return rv == DUST_OK ? replay(r, e) : rv;
+}
+
+/* As copy_start_take, but waits for a member that is still applying its log. The next attempt would come a second later,
+ * and a first start would have missed the commits of that second. */
+static int take_start(struct round *r, sqlite3 **db, struct pinned *pinned, struct err *e)
+{
+    uint64_t until = clock_ms() + WAIT_MS;
+    int rv = copy_start_take(r->options, db, pinned, &r->list, e);
+
+    while (rv == DUST_AGAIN && clock_ms() < until && check_is_running(r, NULL) == DUST_OK) {
+        source_list_free(&r->list);
+        poll(NULL, 0, LOOK_MS);
+        rv = copy_start_take(r->options, db, pinned, &r->list, e);
+    }
+    return rv;
 }
 
 /* Brings every copy to one index of the log, and sets r->end to that. */
@@ -217,7 +274,7 @@ static int copy(struct round *r, struct err *e)
         rv = shadow_drop_chunks(a->data, e);
     }
     if (rv == DUST_OK) {
-        rv = copy_start_take(r->options, &db, &pinned, &r->list, e);
+        rv = take_start(r, &db, &pinned, e);
     }
     if (rv != DUST_OK) {
         return rv;
@@ -228,11 +285,15 @@ static int copy(struct round *r, struct err *e)
     /* A member with one database has given a pinned connection, and one with several a list. */
     f->progress.log = db != NULL ? (struct log_cursor){.index = r->end, .head = pinned.version.id}
                                  : (struct log_cursor){.index = r->end, .is_shared = true};
-    return db != NULL ? copy_pinned(r, db, &pinned, e) : copy_all(r, e);
+    if (db == NULL) {
+        return copy_all(r, e);
+    }
+    beginning_note_pins(r->beginning, f, r->end);
+    return copy_pinned(r, db, &pinned, e);
 }
 
-/* Completes a first start: prepares each copy for the decoder, and has the feed begin at the present index. */
-static int start(struct follower *f, struct err *e)
+/* Completes a first start: prepares each copy for the decoder, and has the feed begin. */
+static int start(struct follower *f, struct beginning *beginning, struct err *e)
 {
     int rv = DUST_OK;
 
@@ -249,10 +310,7 @@ static int start(struct follower *f, struct err *e)
             tracked_db_release(&((struct shadow *)a->data)->tracked);
         }
     }
-    f->progress.cluster = f->ledger.cluster;
-    f->progress.floor = f->progress.last =
-        (struct feed_cursor){f->progress.index, cursor_check(&f->ledger.cluster), 0, 0};
-    return rv;
+    return rv == DUST_OK ? beginning_complete(beginning, f, e) : rv;
 }
 
 static const char *known_name(const struct round *r, const struct account *a)
@@ -270,7 +328,8 @@ static int merge(const struct round *r, uint64_t since, struct err *e)
     int rv;
 
     /* The random version tells the parts of this event from those of another member's. */
-    events_begin(&f->events, &(struct event_head){f->progress.index, randombytes_random() | 1, 0, 0, true, since});
+    events_begin(
+        &f->events, &(struct event_head){f->progress.index, randombytes_random() | 1, 0, 0, true, since, false});
     rv = events_choose_database(&f->events, f->root.first, true, e);
 
     /* Drops come first, then renames, then rows, so that a name is free before it is used again. */
@@ -293,9 +352,9 @@ static int merge(const struct round *r, uint64_t since, struct err *e)
 
 /* Brings the feed's copies up to date from the databases themselves, at a first start or when the log has been
  * compacted. */
-int catch_up(struct follower *f, struct err *e)
+int catch_up(struct follower *f, struct beginning *beginning, struct err *e)
 {
-    struct round r = {.f = f, .options = &f->options->member};
+    struct round r = {.f = f, .options = &f->options->member, .beginning = beginning};
     uint64_t since = f->progress.index;
     int rv = follower_begin(f, e);
 
@@ -311,7 +370,7 @@ int catch_up(struct follower *f, struct err *e)
         rv = err_set(e, DUST_AGAIN, "the member has not caught up with its log yet");
     }
     if (rv == DUST_OK) {
-        rv = follower_has_started(f) ? merge(&r, since, e) : start(f, e);
+        rv = follower_has_started(f) ? merge(&r, since, e) : start(f, beginning, e);
     }
     source_list_free(&r.list);
     ledger_free(&r.known);

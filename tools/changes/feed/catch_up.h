@@ -2,9 +2,9 @@
 #ifndef DUST_TOOLS_CHANGES_FEED_CATCH_UP_H
 #define DUST_TOOLS_CHANGES_FEED_CATCH_UP_H
 
-#include "tools/changes/feed/follower.h"
+#include "tools/changes/feed/beginning.h"
 
 /* Unless the feed is starting, the difference becomes one event that is marked as merged. It commits. */
-int catch_up(struct follower *f, struct err *e);
+int catch_up(struct follower *f, struct beginning *beginning, struct err *e);
 
 #endif

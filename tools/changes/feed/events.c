@@ -15,7 +15,7 @@ static int store_piece(struct events *v, unsigned flags, struct err *e)
     uint64_t total = v->progress->total + text->len + PIECE_OVERHEAD;
     const uint64_t numbers[EVENT_DATABASE] = {h->index << PIECE_BITS | v->piece, h->version, v->part,
         flags | (h->is_merged ? PIECE_IS_MERGED : 0) | (v->is_error ? PIECE_IS_ERROR : 0) |
-            (v->is_first_database ? PIECE_OF_FIRST_DATABASE : 0),
+            (v->is_first_database ? PIECE_OF_FIRST_DATABASE : 0) | (h->is_gap ? PIECE_IS_GAP : 0),
         h->since, total < v->total_max ? total : v->total_max, wall_clock_us(), h->time_us, h->member};
     sqlite3_stmt *stmt = feed_store_bind(v->store, SQL_EVENT_PUT, numbers, EVENT_DATABASE);
 
@@ -87,6 +87,14 @@ static int take_row(void *user, const struct row_change *change, struct err *e)
     int rv = end_part_from(v, PART_SIZE, e);
 
     return rv == DUST_OK ? json_write_row(&v->writer, change, e) : rv;
+}
+
+int events_take_storage(void *user, const struct storage_change *change, struct err *e)
+{
+    struct events *v = user;
+    int rv = end_part_from(v, PART_SIZE, e);
+
+    return rv == DUST_OK ? json_write_storage(&v->writer, change, e) : rv;
 }
 
 struct change_sink events_sink(struct events *v)

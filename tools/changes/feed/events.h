@@ -14,6 +14,7 @@ struct event_head {
     uint64_t time_us, member;
     bool is_merged;
     uint64_t since; /* a merged one stands for the transactions after this index */
+    bool is_gap;    /* a merged one that has only an error */
 };
 
 /* Begins as zeros but for the first four fields. */
@@ -39,6 +40,9 @@ void events_begin(struct events *v, const struct event_head *head);
 int events_choose_database(struct events *v, const char *name, bool is_first, struct err *e);
 
 struct change_sink events_sink(struct events *v);
+
+/* The take_storage_fn that goes with that sink. */
+int events_take_storage(void *user, const struct storage_change *change, struct err *e);
 
 /* Says that the changes of the present database cannot be decoded, or not all of them. */
 int events_add_error(struct events *v, const char *text, struct err *e);

@@ -7,6 +7,7 @@
  *
  * Invariants
  *   - Every transaction after the floor is in exactly one event, and the events are in the order of the log.
+ *   - What is committed while the feed starts has its events too, or else one event for the gap (beginning.h).
  *   - The member never waits for the feed, and the feed never for a reader.
  *
  * Failure cases
@@ -46,6 +47,7 @@
 struct feed {
     struct follower_options options;
     struct feed_state *state;
+    struct beginning beginning;
     pthread_t following, reporting;
     _Atomic uint64_t needs_after;
     atomic_bool is_stopping, is_ending; /* the second: stop when there is nothing more to read */
@@ -131,7 +133,7 @@ static int step(struct feed *feed, struct follower *f, size_t *len, struct err *
 
         /* This length has the caller read again without a pause. */
         *len = LOG_RECORDS_MAX;
-        rv = catch_up(f, e);
+        rv = catch_up(f, &feed->beginning, e);
     } else if (rv == DUST_OK) {
         rv = *len == 0 ? follower_note_head(f, e) : DUST_OK;
         if (rv != DUST_OK || !f->is_writing) {
@@ -217,12 +219,13 @@ static bool attempt(struct feed *feed, struct err *logged, struct err *e)
     int rv = follower_open(&feed->options, &f, e);
 
     if (rv == DUST_OK) {
+        beginning_note_store(&feed->beginning, f);
         rv = member_file_open(&file, feed->options.member.path, e);
     }
     if (rv == DUST_OK && !follower_has_started(f)) {
         /* Have the member keep its log until the copy knows from which index it needs it. */
         atomic_store(&feed->needs_after, 0);
-        rv = catch_up(f, e);
+        rv = catch_up(f, &feed->beginning, e);
         feed_state_signal(feed->state);
     }
     if (rv == DUST_OK) {
@@ -243,8 +246,13 @@ static bool attempt(struct feed *feed, struct err *logged, struct err *e)
 /* Tries to become the member's one running feed. */
 static bool claim(struct feed *f)
 {
-    bool is_running = feed_state_claim(f->state);
+    bool is_running;
 
+    /* This comes first, because a reader takes it as soon as the feed runs. */
+    if (!feed_state_is_running(f->state)) {
+        feed_state_set_run_start(f->state, f->beginning.asked.index);
+    }
+    is_running = feed_state_claim(f->state);
     pthread_mutex_lock(&f->mutex);
     f->is_running = is_running;
 
@@ -371,6 +379,7 @@ static void free_feed(struct feed *f)
     feed_state_close(f->state);
     pthread_cond_destroy(&f->changed);
     pthread_mutex_destroy(&f->mutex);
+    pthread_mutex_destroy(&f->beginning.mutex);
     free(f);
 }
 
@@ -406,7 +415,7 @@ static int start_threads(struct feed *f, struct err *e)
 }
 
 /* Creates the state that the feed shares with its readers, and starts its two threads. */
-int feed_start(const struct feed_options *options, struct feed **out, struct err *e)
+int feed_start(const struct feed_options *options, struct feed **out, struct feed_cursor *start, struct err *e)
 {
     struct feed *f = calloc(1, sizeof *f);
     pthread_condattr_t monotonic;
@@ -418,11 +427,16 @@ int feed_start(const struct feed_options *options, struct feed **out, struct err
     f->options = (struct follower_options){{.api = options->api, .path = options->path, .log = options->log},
         options->keep_bytes, &f->is_stopping, &f->needs_after};
     pthread_mutex_init(&f->mutex, NULL);
+    pthread_mutex_init(&f->beginning.mutex, NULL);
     pthread_condattr_init(&monotonic);
     pthread_condattr_setclock(&monotonic, CLOCK_MONOTONIC);
     pthread_cond_init(&f->changed, &monotonic);
     pthread_condattr_destroy(&monotonic);
     rv = feed_state_create(options->path, &f->state, e);
+    f->beginning.state = f->state;
+    if (rv == DUST_OK && !options->is_late) {
+        beginning_note(&f->beginning, &f->options.member);
+    }
     if (rv == DUST_OK) {
         rv = start_threads(f, e);
     }
@@ -430,6 +444,7 @@ int feed_start(const struct feed_options *options, struct feed **out, struct err
         free_feed(f);
         return rv;
     }
+    *start = beginning_fix(&f->beginning);
     *out = f;
     return DUST_OK;
 }

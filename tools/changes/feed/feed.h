@@ -3,6 +3,7 @@
 #define DUST_TOOLS_CHANGES_FEED_FEED_H
 
 #include "ext/sql/archive_api.h"
+#include "tools/changes/format/cursor.h"
 
 /* Everything that it points to must stay valid until the feed has stopped. */
 struct feed_options {
@@ -10,12 +11,14 @@ struct feed_options {
     const struct archive_api *api;
     uint64_t keep_bytes;
     void (*log)(const char *line); /* any thread */
+    bool is_late;                  /* an earlier feed_start has failed, so commits may have been missed already */
 };
 
 struct feed;
 
-/* It waits briefly for the feed to begin, so that a transaction that is committed afterwards is in it. */
-int feed_start(const struct feed_options *options, struct feed **out, struct err *e);
+/* A transaction that is committed afterwards is in the feed, or in its event for a gap. It waits briefly for the feed to
+ * begin. *start gets a cursor that lies before those transactions, or all zeros if none is known. */
+int feed_start(const struct feed_options *options, struct feed **out, struct feed_cursor *start, struct err *e);
 
 /* It takes in what has been committed, unless that takes more than a second. */
 void feed_stop(struct feed *f);

@@ -105,7 +105,7 @@ static bool is_in_events(const struct feed_query *q, const char *table, uint64_t
 
         if (rv == DUST_OK) {
             /* What belongs to no table passes every filter, so the event has to name a table. */
-            is_found = table == NULL || memmem(piece.text, piece.len, field, strlen(field)) != NULL;
+            is_found = table == NULL ? !piece.is_gap : memmem(piece.text, piece.len, field, strlen(field)) != NULL;
         } else if (rv != DUST_AGAIN || !feed_reader_has_more(reader)) {
             break;
         }

@@ -317,7 +317,7 @@ static int check_is_running(const struct follower *f, struct err *e)
 static int commit_transaction(struct follower *f, struct account *a, const struct step *step, struct err *e)
 {
     struct event_head head = {
-        step->record.index, cursor_check(&step->entry.id), step->entry.time_us, step->entry.origin, false, 0};
+        step->record.index, cursor_check(&step->entry.id), step->entry.time_us, step->entry.origin, false, 0, false};
     bool has_locks = step->entry.locks_len != 0;
     int rv = DUST_OK;
 

@@ -74,7 +74,12 @@ static int check_cursor(const struct feed_cursor *c, sqlite3_stmt *stmt, bool ha
     /* A merged event cannot be entered in the middle: neither between its transactions, nor at a part that was counted
      * in another event. */
     if (is_merged && (index == c->index ? c->part != 0 && !has_version : column_number(stmt, EVENT_SINCE) < c->index)) {
-        return too_old(c, "this member has only the sum of the transactions from there up to index", index, e);
+        bool is_gap = (column_number(stmt, EVENT_FLAGS) & PIECE_IS_GAP) != 0;
+
+        return too_old(c,
+            is_gap ? "this member keeps the changes after index"
+                   : "this member has only the sum of the transactions from there up to index",
+            index, e);
     }
     if (index == c->index) {
         return is_merged || has_version || (c->version == 0 && c->part == 0) ? DUST_OK : other_history(e);
@@ -225,6 +230,7 @@ static int take_piece(struct feed_reader *r, sqlite3_stmt *stmt, struct err *e)
     struct batched b = {{.is_first = !r->renderer.is_open, .cursor = p.cursor, .time_us = p.time_us}, r->text.len, 0};
 
     b.piece.is_merged = (p.flags & PIECE_IS_MERGED) != 0;
+    b.piece.is_gap = (p.flags & PIECE_IS_GAP) != 0;
     if (!render(&r->renderer, &p, &r->text, &b.piece.is_last)) {
         return out_of_memory(e);
     }
@@ -328,6 +334,30 @@ int feed_reader_open(const struct feed_query *q, struct feed_reader **out, struc
     r->has_more = true;
     *out = r;
     return DUST_OK;
+}
+
+int feed_reader_open_at_start(const struct feed_query *q, struct feed_reader **out, struct err *e)
+{
+    struct feed_cursor start = {.index = 0};
+    struct feed_query query = *q;
+    struct feed_state *state;
+    int rv = feed_state_open(q->path, &state, e);
+
+    *out = NULL;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    start.index = feed_state_run_start(state);
+    feed_state_close(state);
+    query.after = &start;
+    rv = feed_reader_open(&query, out, e);
+
+    /* The feed begins later than that, or with the event for a gap. */
+    if (rv == DUST_STALE) {
+        start.index = 0;
+        rv = feed_reader_open(&query, out, e);
+    }
+    return rv;
 }
 
 void feed_reader_close(struct feed_reader *r)

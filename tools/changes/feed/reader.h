@@ -31,6 +31,7 @@ struct feed_piece {
     size_t len;
     bool is_first, is_last;    /* of its event */
     bool is_merged;            /* its event is the sum of several transactions */
+    bool is_gap;               /* or only says that they are missing; every filter lets that through */
     struct feed_cursor cursor; /* after its event */
     const char *database;      /* its name; "" for the first one */
     uint64_t time_us;          /* of the commit; 0: not known */
@@ -41,6 +42,9 @@ struct feed_reader;
 /* DUST_NOTFOUND: no feed runs on this member. DUST_AGAIN: it is starting. Otherwise as feed_reader_next, so a cursor that
  * is too old is refused here already. */
 int feed_reader_open(const struct feed_query *q, struct feed_reader **out, struct err *e);
+
+/* Likewise, but where the member was when the running feed was started, instead of at the query's cursor. */
+int feed_reader_open_at_start(const struct feed_query *q, struct feed_reader **out, struct err *e);
 void feed_reader_close(struct feed_reader *r);
 
 /* Gives the next piece. It does not wait, and skips only a bounded number of events in one call.

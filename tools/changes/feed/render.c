@@ -202,12 +202,17 @@ static const uint8_t *begin_change(struct job *j, const uint8_t *at, const uint8
 
     r->is_wanted = r->is_hidden = false;
 
-    /* A renamed table has its new name and then its old one. Either may pass the filter. */
+    /* A renamed table has its new name and then its old one, and a virtual table's data has several. Any may pass the filter. */
     do {
         name = at + 1;
         at = next_mark(name, end);
         r->is_wanted = r->is_wanted || wants_table(r, name, (size_t)(at - name));
     } while (at < end && *at == MARK_OLD_NAME);
+
+    /* Whoever follows all tables gets the rows that a full-text index is made from, and needs nothing about the index. */
+    if (r->tables.len == 0 && at < end && begins_with(at + 1, end, JSON_INDEX_CHANGE)) {
+        r->is_wanted = false;
+    }
     if (r->form == FORM_RQLITE && list == MARK_SCHEMA) {
         put_schema_event(j, first, name, at, end);
     } else if (r->is_wanted && renames_table(first, name, at, end) && !wants_table(r, name, (size_t)(at - name))) {
@@ -302,11 +307,12 @@ static void close_own_event(struct job *j, bool has_error, bool is_last)
 /* Turns one stored piece into the consumer's text, and decides whether an event ends with it. */
 bool render(struct renderer *r, const struct stored_piece *p, struct buffer *out, bool *ends_event)
 {
-    bool is_wanted = wants_database(r, p), is_last = (p->flags & PIECE_ENDS_TRANSACTION) != 0;
+    bool is_gap = (p->flags & PIECE_IS_GAP) != 0;
+    bool is_wanted = is_gap || wants_database(r, p), is_last = (p->flags & PIECE_ENDS_TRANSACTION) != 0;
     bool has_error = is_wanted && (p->flags & PIECE_IS_ERROR) != 0;
     struct job j = {r, p, out, true};
 
-    if (r->form == FORM_RQLITE && (p->flags & PIECE_IS_MERGED) != 0 && !r->is_open) {
+    if (r->form == FORM_RQLITE && (p->flags & PIECE_IS_MERGED) != 0 && !is_gap && !r->is_open) {
         put_merged_error(&j);
     }
     if (has_error) {

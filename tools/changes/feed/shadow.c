@@ -3,6 +3,8 @@
 #include <assert.h>
 #include <stdlib.h>
 
+#include "tools/changes/feed/events.h"
+
 #define BLOCK VERSION_BLOCK_SIZE
 #define NUMBER_BITS 38 /* of a block's key, which begins with the slot and the area */
 #define PART_BITS 32   /* likewise of a chunk's */
@@ -49,8 +51,9 @@ struct shadow *shadow_new(struct blocks *blocks, uint64_t slot, uint64_t size)
     struct shadow *s = malloc(sizeof *s);
 
     if (s != NULL) {
-        *s = (struct shadow){
-            blocks, slot, size, {.parents = {get_parent, set_parent, s}}, .old_size = size, .used = size};
+        *s = (struct shadow){blocks, slot, size,
+            {.parents = {get_parent, set_parent, s}, .take_storage = events_take_storage}, .old_size = size,
+            .used = size};
     }
     return s;
 }

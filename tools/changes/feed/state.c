@@ -31,6 +31,11 @@ struct shared {
     _Atomic uint32_t start_cluster;
     _Atomic uint64_t start;
     _Atomic char trouble[ERR_TEXT_MAX];
+
+    /* These are zeros in a file of 0.8.0. */
+    _Atomic uint64_t owed;
+    _Atomic uint32_t owed_cluster;
+    _Atomic uint64_t run_start;
 };
 
 _Static_assert(sizeof(struct shared) <= FILE_SIZE, "it has to fit");
@@ -184,11 +189,48 @@ void feed_state_set_delivered(struct feed_state *s, uint32_t cluster, uint64_t i
     s->shared->delivered_cluster = cluster;
 }
 
+/* Lets the numbers outlast a loss of power. If that fails, they still outlast the process. */
+static void flush(const struct feed_state *s)
+{
+    (void)msync(s->shared, FILE_SIZE, MS_SYNC);
+}
+
 uint64_t feed_state_webhook_start(struct feed_state *s, uint32_t cluster, uint64_t index)
 {
     if (s->shared->start_cluster != cluster) {
         s->shared->start = index;
         s->shared->start_cluster = cluster;
+        flush(s);
     }
     return s->shared->start;
+}
+
+void feed_state_lower_webhook_start(struct feed_state *s, uint32_t cluster, uint64_t index)
+{
+    if (s->shared->start_cluster == cluster && index < s->shared->start) {
+        s->shared->start = index;
+        flush(s);
+    }
+}
+
+uint64_t feed_state_owed(const struct feed_state *s, uint32_t cluster)
+{
+    return s->shared->owed_cluster == cluster ? s->shared->owed : 0;
+}
+
+void feed_state_set_owed(struct feed_state *s, uint32_t cluster, uint64_t index)
+{
+    s->shared->owed = index;
+    s->shared->owed_cluster = cluster;
+    flush(s);
+}
+
+uint64_t feed_state_run_start(const struct feed_state *s)
+{
+    return s->shared->run_start;
+}
+
+void feed_state_set_run_start(struct feed_state *s, uint64_t index)
+{
+    s->shared->run_start = index;
 }

@@ -41,4 +41,15 @@ void feed_state_set_delivered(struct feed_state *s, uint32_t cluster, uint64_t i
 /* The index after which this member was first asked to send to a webhook. If it has none, that becomes `index`. */
 uint64_t feed_state_webhook_start(struct feed_state *s, uint32_t cluster, uint64_t index);
 
+/* Stores an earlier such index, which another member has. */
+void feed_state_lower_webhook_start(struct feed_state *s, uint32_t cluster, uint64_t index);
+
+/* The index after which the feed owes every transaction of this cluster (beginning.h); 0: none is stored. */
+uint64_t feed_state_owed(const struct feed_state *s, uint32_t cluster);
+void feed_state_set_owed(struct feed_state *s, uint32_t cluster, uint64_t index);
+
+/* The member's index when the running feed was started; 0: not known. */
+uint64_t feed_state_run_start(const struct feed_state *s);
+void feed_state_set_run_start(struct feed_state *s, uint64_t index);
+
 #endif

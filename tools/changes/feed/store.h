@@ -17,6 +17,7 @@ enum piece_flag {
     PIECE_IS_MERGED = 4,
     PIECE_IS_ERROR = 8, /* its text is the error, as a JSON string */
     PIECE_OF_FIRST_DATABASE = 16,
+    PIECE_IS_GAP = 32, /* a merged error that stands for transactions of any database, and has none of their changes */
 };
 
 /* Each is prepared when it is first used. */

@@ -208,15 +208,15 @@ static void put_image(struct out *o, const char *field, const struct row *row)
     }
 }
 
-/* Writes the marks and names by which a reader filters a change. The old name is among them, because whoever follows a
+/* Writes the marks and names by which a reader filters a change. An old name is among the `n` others, because whoever follows a
  * table under that name has to hear that it was renamed. */
-static void put_start(struct out *o, enum json_mark kind, const char *table, const char *old_name)
+static void put_start(struct out *o, enum json_mark kind, const char *table, const char *const *others, size_t n)
 {
     put_mark(o, kind);
     check(o, !o->w->has_marks || json_append_name(&o->w->text, table));
-    if (o->w->has_marks && old_name != NULL) {
+    for (size_t i = 0; o->w->has_marks && i < n; i++) {
         put_mark(o, MARK_OLD_NAME);
-        check(o, json_append_name(&o->w->text, old_name));
+        check(o, json_append_name(&o->w->text, others[i]));
     }
     put_mark(o, MARK_NAME_END);
 }
@@ -226,7 +226,7 @@ int json_write_row(struct json_writer *w, const struct row_change *change, struc
 {
     struct out o = {w, DUST_OK, e};
 
-    put_start(&o, MARK_ROW, change->table, NULL);
+    put_start(&o, MARK_ROW, change->table, &change->virtual_table, change->virtual_table != NULL);
     put(&o, "{\"table\":");
     put_string(&o, change->table);
     put(&o, ",\"op\":\"");
@@ -257,12 +257,33 @@ static void put_field(struct out *o, const char *field, const char *text)
     put_string(o, text);
 }
 
+/* Writes a change of a virtual table's storage as a JSON object without values. In rqlite's form it is no row, so it has an
+ * error like all such events. */
+int json_write_storage(struct json_writer *w, const struct storage_change *change, struct err *e)
+{
+    struct out o = {w, DUST_OK, e};
+
+    put_start(&o, MARK_ROW, change->table, change->names, change->n_names);
+    if (change->kind == STORAGE_OF_INDEX) {
+        put_field(&o, JSON_INDEX_CHANGE, change->virtual_table);
+        put_field(&o, ",\"table\":", change->table);
+    } else {
+        put_field(&o, "{\"table\":", change->table);
+        put_field(&o, ",\"virtual_table\":", change->virtual_table);
+    }
+    put_either(&o, ",\"op\":\"update\",\"key\":null,\"before\":null,\"after\":null}",
+        ",\"op\":\"UNKNOWN\",\"reason\":\"table_changed\","
+        "\"error\":\"this table has changed, but its rows are not reported. Read it again if you need them\"}");
+    flush_if_full(&o);
+    return o.rv;
+}
+
 /* Writes one change of the schema as a JSON object. */
 int json_write_schema(struct json_writer *w, const struct schema_change *change, struct err *e)
 {
     struct out o = {w, DUST_OK, e};
 
-    put_start(&o, MARK_SCHEMA, change->table, change->old_name);
+    put_start(&o, MARK_SCHEMA, change->table, &change->old_name, change->old_name != NULL);
     put_field(&o, "{\"op\":", schema_change_op(change));
     put_field(&o, ",\"type\":", change->type);
     put_field(&o, ",\"name\":", change->name);

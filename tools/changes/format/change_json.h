@@ -11,7 +11,7 @@
 enum json_mark {
     MARK_ROW = 1,  /* a change of a row begins, with the name of its table as in a JSON string */
     MARK_SCHEMA,   /* likewise, of the schema */
-    MARK_OLD_NAME, /* the name that the table had follows */
+    MARK_OLD_NAME, /* another name that passes a filter follows: for the schema, the one that the table had */
     MARK_NAME_END, /* its object follows */
     MARK_OWN,      /* what follows is only for the feed's own form */
     MARK_RQLITE,   /* only for rqlite's */
@@ -30,11 +30,15 @@ struct json_writer {
     struct buffer text;
 };
 
+/* How the object of a change of STORAGE_OF_INDEX begins. Only a consumer that names the table gets it. */
+#define JSON_INDEX_CHANGE "{\"virtual_table\":"
+
 #define JSON_WRITER_FULL ((size_t)256 << 10)
 
 /* These append to w->text, with no comma before or after. */
 int json_write_row(struct json_writer *w, const struct row_change *change, struct err *e);
 int json_write_schema(struct json_writer *w, const struct schema_change *change, struct err *e);
+int json_write_storage(struct json_writer *w, const struct storage_change *change, struct err *e);
 
 /* With its quotes, and without. These return false if memory runs out. */
 bool json_append_string(struct buffer *out, const char *text);

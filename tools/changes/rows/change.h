@@ -10,13 +10,29 @@ struct row {
     const struct sql_value *values; /* one for each column */
 };
 
+enum storage_kind {
+    STORAGE_OF_ROWS,  /* the rows of a virtual table */
+    STORAGE_OF_INDEX, /* a full-text index of another table, whose rows are reported */
+    STORAGE_IN_DOUBT, /* the table may be a virtual table's storage, or the user's */
+};
+
+/* Says that something has changed in tables that only a module can read. */
+struct storage_change {
+    const char *table; /* the virtual table; in doubt, the table that has changed */
+    const char *virtual_table;
+    enum storage_kind kind;
+    const char *const *names; /* all other tables that it may concern */
+    size_t n_names;
+};
+
 /* An insert has no `before`, and a delete no `after`. An update keeps the declared key, or the rowid if there is none:
  * a new key is a delete and an insert. */
 struct row_change {
     const char *table; /* its name afterwards, unless it was dropped */
     const struct row *before, *after;
-    bool is_internal;   /* one of SQLite's own tables, or one in which a virtual table keeps its index */
-    bool is_renumbered; /* only its hidden rowid differs */
+    bool is_internal;          /* one of SQLite's own tables, or one in which a virtual table keeps its index */
+    bool is_renumbered;        /* only its hidden rowid differs */
+    const char *virtual_table; /* the full-text table whose text it is, or NULL */
 };
 
 /* A new object has no `before`, and a dropped one no `after`. user_version and application_id have the type "pragma". */
@@ -34,6 +50,8 @@ struct change_sink {
     int (*row)(void *user, const struct row_change *change, struct err *e);
     void *user;
 };
+
+typedef int (*take_storage_fn)(void *user, const struct storage_change *change, struct err *e);
 
 static inline const char *row_change_op(const struct row_change *c)
 {

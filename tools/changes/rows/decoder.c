@@ -11,6 +11,7 @@ struct decoder {
     struct marks marks;
     struct table_diff tables;
     struct tree_walk walk;
+    const char *changed_virtual; /* the virtual table that this comparison has last reported, or NULL */
 };
 
 /* One call of decoder_compare. */
@@ -19,6 +20,7 @@ struct comparison {
     struct tracked_db *db;
     struct db_file before, after;
     const struct change_sink *sink;
+    const struct db_schema *new_schema; /* if the schema has changed; db->schema is then the old one */
 };
 
 struct decoder *decoder_new(const char *temp_dir)
@@ -47,11 +49,16 @@ void tracked_db_release(struct tracked_db *db)
     db->schema = NULL;
 }
 
+static bool is_opaque(const struct tracked_db *db, const struct schema_object *o)
+{
+    return db->take_storage != NULL && o->storage_of != NULL;
+}
+
 /* Decides whether the object is a table whose rows are reported. Only these tables are compared, and only their pages
  * have parents. */
 static bool is_tracked(const struct tracked_db *db, const struct schema_object *o)
 {
-    return o != NULL && o->root != 0 && (db->shows_internal || !o->has_internal_rows);
+    return o != NULL && o->root != 0 && (db->shows_internal || !o->has_internal_rows || is_opaque(db, o));
 }
 
 /* ---- scanning ---- */
@@ -101,6 +108,57 @@ int decoder_scan(struct decoder *d, struct tracked_db *db, const struct db_versi
 
 /* ---- comparing ---- */
 
+/* Reports a change of the storage `o`, which is a table of `schema`. */
+static int report_storage(const struct comparison *c, const struct db_schema *schema, const struct schema_object *o,
+    enum storage_kind kind, struct err *e)
+{
+    const char *virtual = o->storage_of->name;
+    const char **names = (const char **)calloc(schema->n, sizeof *names);
+    struct storage_change change = {kind == STORAGE_IN_DOUBT ? o->name : virtual, virtual, kind, names, 0};
+    int rv;
+
+    if (names == NULL) {
+        return out_of_memory(e);
+    }
+    if (kind == STORAGE_IN_DOUBT) {
+        names[change.n_names++] = virtual;
+    } else {
+        c->decoder->changed_virtual = virtual;
+        for (size_t i = 0; i < schema->n; i++) {
+            const struct schema_object *other = schema->by_name[i];
+
+            if (other->storage_of == o->storage_of && other->storage_kind == kind) {
+                names[change.n_names++] = other->name;
+            }
+        }
+    }
+    rv = c->db->take_storage(c->sink->user, &change, e);
+    free((void *)names);
+    return rv;
+}
+
+/* Compares a table that is or may be a virtual table's storage. Its rows are read only until one differs, and not at all
+ * if the virtual table has just been reported. `named` is `old` or its successor. */
+static int compare_storage(const struct comparison *c, struct table_pair *pair, const struct schema_object *old,
+    const struct schema_object *named, struct err *e)
+{
+    const char *reported = c->decoder->changed_virtual;
+
+    /* A table that was the user's until this transaction keeps its own name in the report. */
+    enum storage_kind kind = old != NULL && old->storage_of == NULL ? STORAGE_IN_DOUBT : named->storage_kind;
+    bool was_reported = kind != STORAGE_IN_DOUBT && reported != NULL && strcmp(reported, named->storage_of->name) == 0;
+    bool has_changed = was_reported;
+    int rv;
+
+    pair->has_changed = &has_changed;
+    rv = table_diff_run(&c->decoder->tables, pair, e);
+    pair->has_changed = NULL;
+    if (rv != DUST_OK || !has_changed || was_reported) {
+        return rv;
+    }
+    return report_storage(c, named == old ? c->db->schema : c->new_schema, named, kind, e);
+}
+
 /* Reports the changed rows of one table. `old` is NULL for a created table, and `new` for a dropped one. */
 static int compare_table(
     const struct comparison *c, struct schema_object *old, struct schema_object *new, struct err *e)
@@ -127,13 +185,18 @@ static int compare_table(
     }
     pair.name = named->name;
     pair.is_internal = named->has_internal_rows;
+    pair.virtual_table = named->owner != NULL ? named->owner->name : NULL;
     pair.before.root = old != NULL ? old->root : 0;
     pair.after.root = new != NULL ? new->root : 0;
     rv = old != NULL ? schema_object_table(old, c->before.encoding, &pair.before.table, e) : DUST_OK;
     if (rv == DUST_OK && new != NULL) {
         rv = schema_object_table(new, c->after.encoding, &pair.after.table, e);
     }
-    return rv == DUST_OK ? table_diff_run(&c->decoder->tables, &pair, e) : rv;
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    return is_opaque(c->db, named) ? compare_storage(c, &pair, old, named, e)
+                                   : table_diff_run(&c->decoder->tables, &pair, e);
 }
 
 /* Compares the tables of two matched schemas, by merging the two lists in the order of their names. */
@@ -189,7 +252,7 @@ static int compare_in_same_schema(const struct comparison *c, struct err *e)
 
 /* Handles a transaction that has changed sqlite_schema: loads the new schema, reports how it differs, and then the
  * rows. */
-static int compare_in_new_schema(const struct comparison *c, struct err *e)
+static int compare_in_new_schema(struct comparison *c, struct err *e)
 {
     struct db_schema *old = c->db->schema, *new;
     int rv = db_schema_load(&c->after, &c->decoder->walk, &c->db->parents, &new, e);
@@ -197,9 +260,10 @@ static int compare_in_new_schema(const struct comparison *c, struct err *e)
     if (rv != DUST_OK) {
         return rv;
     }
+    c->new_schema = new;
     rv = db_schema_match(old, new, &c->after, &c->decoder->marks, e);
     if (rv == DUST_OK) {
-        rv = db_schema_report(old, new, c->db->shows_internal, c->sink, e);
+        rv = db_schema_report(old, new, c->db->shows_internal, c->db->take_storage != NULL, c->sink, e);
     }
     if (rv == DUST_OK) {
         rv = report_pragmas(c, e);
@@ -219,6 +283,7 @@ int decoder_compare(struct decoder *d, struct tracked_db *db, const struct db_ve
     struct comparison c = {.decoder = d, .db = db, .sink = sink};
     int rv = db->has_parents ? DUST_OK : decoder_scan(d, db, before, e);
 
+    d->changed_virtual = NULL;
     if (rv == DUST_OK) {
         rv = db_file_open(&c.before, before, e);
     }

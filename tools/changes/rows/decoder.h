@@ -10,10 +10,11 @@
 /* Working memory, which serves any number of databases. */
 struct decoder;
 
-/* To be stored with the parents, which are good only for the same number. With 1, some of the user's tables had none. */
-#define PARENTS_VERSION 2u
+/* To be stored with the parents, which are good only for the same number. With 1, some of the user's tables had none,
+ * and with 2 the storage of some virtual tables. */
+#define PARENTS_VERSION 3u
 
-/* What is kept about one database from one transaction to the next. It begins as zeros but for the first four fields. */
+/* What is kept about one database from one transaction to the next. It begins as zeros but for the first five fields. */
 struct tracked_db {
     struct page_parents parents;
     bool shows_internal; /* report the rows of internal tables too */
@@ -23,6 +24,9 @@ struct tracked_db {
      * to the byte, whatever their collation. If the key has other columns than before, no row is the same. */
     bool pairs_by_declared_key;
     bool shows_renumbered; /* with that: report a new rowid alone too */
+
+    /* If it is set, it gets the sink's `user` and one change for a virtual table's storage, and the sink none of those rows. */
+    take_storage_fn take_storage;
 
     bool has_parents;         /* `parents` describes the latest version. A caller that stores them stores this too */
     struct db_schema *schema; /* of the latest version, or NULL */

@@ -140,8 +140,35 @@ static struct schema_object *find(const struct db_schema *s, const struct schema
     return found != NULL ? *found : NULL;
 }
 
-/* Marks the tables in which this virtual table keeps its data. A table that only may be a module's own is reported like
- * the user's. */
+/* Marks a table that is named like the storage of a module that is not SQLite's. If several virtual tables could have made it,
+ * a certain one wins, and then the one with the longer name. */
+static void mark_foreign_storage(struct schema_object *o, const struct schema_object *virtual)
+{
+    size_t n = strlen(virtual->name);
+    enum storage_verdict verdict = virtual_table_storage(virtual->sql, o->name + n + 1, o->sql);
+    bool is_best_guess =
+        o->storage_of == NULL || (o->storage_kind == STORAGE_IN_DOUBT && n > strlen(o->storage_of->name));
+
+    if (o->owner == NULL && (verdict == STORAGE_CERTAIN || (verdict == STORAGE_POSSIBLE && is_best_guess))) {
+        o->storage_of = virtual;
+        o->storage_kind = verdict == STORAGE_CERTAIN ? STORAGE_OF_ROWS : STORAGE_IN_DOUBT;
+    }
+}
+
+/* Marks a table that one of SQLite's modules has made. */
+static void mark_own_table(struct schema_object *o, const struct schema_object *virtual, enum table_role role)
+{
+    enum fts_content content = virtual_table_parse(virtual->sql).content;
+    bool is_opaque = role == ROLE_INDEX && (content == CONTENT_NONE || content == CONTENT_EXTERNAL);
+
+    o->owner = virtual;
+    o->is_implied = true;
+    o->has_internal_rows = role == ROLE_INDEX;
+    o->storage_of = is_opaque ? virtual : NULL;
+    o->storage_kind = content == CONTENT_EXTERNAL ? STORAGE_OF_INDEX : STORAGE_OF_ROWS;
+}
+
+/* Marks the tables in which this virtual table keeps its data. */
 static void mark_shadow_tables(const struct db_schema *s, const struct schema_object *virtual)
 {
     for (size_t i = 0; i < s->n; i++) {
@@ -150,9 +177,9 @@ static void mark_shadow_tables(const struct db_schema *s, const struct schema_ob
             o->root != 0 ? virtual_table_role(virtual->name, virtual->sql, o->name, o->sql) : ROLE_NONE;
 
         if (role == ROLE_CONTENT || role == ROLE_INDEX) {
-            o->owner = virtual;
-            o->is_implied = true;
-            o->has_internal_rows = role == ROLE_INDEX;
+            mark_own_table(o, virtual, role);
+        } else if (role == ROLE_UNKNOWN) {
+            mark_foreign_storage(o, virtual);
         }
     }
 }
@@ -345,23 +372,32 @@ static int report(
     return sink->schema(sink->user, &change, e);
 }
 
+static bool is_shown(const struct schema_object *o, bool shows_internal, bool hides_storage)
+{
+    bool is_storage = o->storage_of != NULL && o->storage_kind != STORAGE_IN_DOUBT;
+
+    return shows_internal || !(o->is_implied || (hides_storage && is_storage));
+}
+
 /* Reports the objects that were dropped, and then those that were created or changed. An index or a trigger is dropped
  * before its table. */
 int db_schema_report(const struct db_schema *before, const struct db_schema *after, bool shows_internal,
-    const struct change_sink *sink, struct err *e)
+    bool hides_storage, const struct change_sink *sink, struct err *e)
 {
     int rv = DUST_OK;
 
     for (size_t i = before->n; rv == DUST_OK && i-- > 0;) {
         const struct schema_object *old = &before->objects[i];
 
-        rv = old->other == NULL && (shows_internal || !old->is_implied) ? report(old, NULL, sink, e) : DUST_OK;
+        rv = old->other == NULL && is_shown(old, shows_internal, hides_storage) ? report(old, NULL, sink, e) : DUST_OK;
     }
     for (size_t i = 0; rv == DUST_OK && i < after->n; i++) {
         const struct schema_object *new = &after->objects[i];
         bool is_same = new->other != NULL &&strcmp(new->sql, new->other->sql) == 0;
+        bool was_shown = new->other != NULL &&is_shown(new->other, shows_internal, hides_storage);
 
-        rv = !is_same && (shows_internal || !new->is_implied) ? report(new->other, new, sink, e) : DUST_OK;
+        rv = !is_same && (was_shown || is_shown(new, shows_internal, hides_storage)) ? report(new->other, new, sink, e)
+                                                                                     : DUST_OK;
     }
     return rv;
 }

@@ -14,6 +14,11 @@ struct schema_object {
     struct schema_object *other; /* the same object in the other version, or NULL; set by db_schema_match */
 
     const struct schema_object *owner; /* the virtual table that has made it, or NULL */
+
+    /* The virtual table whose data it holds in a form that only the module can read, or NULL. The index of a full-text table
+     * that keeps its text has none, because that text shows every change. */
+    const struct schema_object *storage_of;
+    enum storage_kind storage_kind;
 };
 
 struct db_schema {
@@ -33,8 +38,8 @@ int schema_object_table(struct schema_object *o, int encoding, const struct db_t
 int db_schema_match(struct db_schema *before, struct db_schema *after, const struct db_file *f,
     const struct marks *marks, struct err *e);
 
-/* After db_schema_match. */
+/* After db_schema_match. With `hides_storage`, a table that certainly is a virtual table's storage counts as internal. */
 int db_schema_report(const struct db_schema *before, const struct db_schema *after, bool shows_internal,
-    const struct change_sink *sink, struct err *e);
+    bool hides_storage, const struct change_sink *sink, struct err *e);
 
 #endif

@@ -6,7 +6,9 @@
 #include <string.h>
 
 #define LOOK_AHEAD 8u
-#define CELL_BITS 16 /* a cell's place is its page's number, and then its index in so many bits */
+#define LONG_CHAIN 64U  /* overflow pages, from which on it pays to ask whether a chain has kept them */
+#define FEW_CHANGED 32U /* pages of a transaction, up to which it does */
+#define CELL_BITS 16    /* a cell's place is its page's number, and then its index in so many bits */
 #define NEW_SIDE ((uint64_t)1 << 63)
 
 enum { KEY_HASH = 0, KEY_NUMBER = 2, KEY_PLACE };           /* the words of an item in `by_key` */
@@ -39,16 +41,24 @@ static int report(struct table_diff *d, const struct btree_cell *old, const stru
 {
     const struct table_pair *p = d->pair;
     struct row_change change = {p->name, old != NULL ? &d->old_record.row : NULL,
-        new != NULL ? &d->new_record.row : NULL, p->is_internal, false};
+        new != NULL ? &d->new_record.row : NULL, p->is_internal, false, p->virtual_table};
     bool is_equal = false;
-    int rv = old != NULL ? record_decode(&d->old_record, p->before.table, old, e) : DUST_OK;
+    int rv;
 
+    if (p->has_changed != NULL && *p->has_changed) {
+        return DUST_OK;
+    }
+    rv = old != NULL ? record_decode(&d->old_record, p->before.table, old, e) : DUST_OK;
     if (rv == DUST_OK && new != NULL) {
         rv = record_decode(&d->new_record, p->after.table, new, e);
     }
     if (rv == DUST_OK && old != NULL && new != NULL) {
         rv = column_map_compare(&d->columns, change.before, change.after, &is_equal, e);
         change.is_renumbered = is_equal && p->shows_renumbered && old->rowid != new->rowid;
+    }
+    if (p->has_changed != NULL) {
+        *p->has_changed = !is_equal;
+        return rv;
     }
     return rv == DUST_OK && (!is_equal || change.is_renumbered) ? p->sink->row(p->sink->user, &change, e) : rv;
 }
@@ -125,19 +135,79 @@ static int report_deleted_rowids(struct table_diff *d, struct err *e)
     return rv;
 }
 
+/* Decides whether a page may be in the old cell's chain. A free page has the parent that it once had, so it may seem to be. */
+static int may_be_in_chain(const struct table_diff *d, uint32_t page, bool *yes, struct err *e)
+{
+    const struct page_parents *parents = d->pair->parents;
+    const struct btree_cell *cell = &d->old.cell;
+    int rv = DUST_OK;
+
+    for (uint32_t left = btree_cell_overflow_pages(cell);
+         rv == DUST_OK && left != 0 && page != 0 && page != cell->overflow; left--) {
+        rv = parents->get(parents->user, page, &page, e);
+    }
+    *yes = page == cell->overflow;
+    return rv;
+}
+
+/* Decides whether a changed page may have been a link of the old cell's chain that now leads elsewhere. */
+static int may_be_relinked(const struct table_diff *d, uint32_t page, bool *yes, struct err *e)
+{
+    uint8_t old[4], new[4];
+    int rv = may_be_in_chain(d, page, yes, e);
+
+    if (rv != DUST_OK || !*yes || page > d->new.file->n_pages) {
+        return rv;
+    }
+    rv = db_file_read(d->old.file, page, 0, old, sizeof old, e);
+    if (rv == DUST_OK) {
+        rv = db_file_read(d->new.file, page, 0, new, sizeof new, e);
+    }
+    *yes = rv != DUST_OK || memcmp(old, new, sizeof old) != 0;
+    return rv;
+}
+
+/* Finds out, without reading the chain, whether a long value that was written in place certainly has the same overflow
+ * pages as before. It does if no changed page of the chain has another link. */
+static int has_kept_chain(const struct table_diff *d, bool *yes, struct err *e)
+{
+    const struct btree_cell *old = &d->old.cell, *new = &d->new.cell;
+    const struct marks *marks = d->pair->marks;
+    unsigned n_changed = 0;
+    int rv = DUST_OK;
+
+    *yes = btree_cell_overflow_pages(old) >= LONG_CHAIN && old->overflow == new->overflow && old->size == new->size &&
+           marks->n_pages != 0;
+    for (size_t i = 0; rv == DUST_OK && *yes && i < marks->dirty.n; i++) {
+        uint32_t page = (uint32_t)marks->dirty.at[i];
+        bool is_relinked = false;
+
+        if ((marks_of(marks, page) & PAGE_CHANGED) != 0) {
+            rv = may_be_relinked(d, page, &is_relinked, e);
+            n_changed++;
+        }
+        *yes = !is_relinked && n_changed <= FEW_CHANGED;
+    }
+    return rv;
+}
+
 /* Makes the second pass, which reports the inserts and updates, and records the parents of the new tree's pages. */
 static int report_other_rowids(struct table_diff *d, struct err *e)
 {
     int rv = begin_walks(d, d->pair->parents, e);
 
     while (rv == DUST_OK && d->new.has_cell) {
-        bool existed, is_alike;
+        bool existed, is_alike, has_same_chain;
 
         rv = seek(d, &d->old, &d->new, &existed, e);
         is_alike = existed && is_stored_alike(d, &d->old.cell, &d->new.cell);
+        has_same_chain = is_alike;
+        if (rv == DUST_OK && existed && !is_alike) {
+            rv = has_kept_chain(d, &has_same_chain, e);
+        }
         if (rv == DUST_OK) {
             /* An unchanged row may have moved to another leaf, which is then the parent of its first overflow page. */
-            rv = tree_walk_adopt_overflow(&d->new, is_alike, e);
+            rv = tree_walk_adopt_overflow(&d->new, has_same_chain, e);
         }
         if (rv == DUST_OK && !is_alike) {
             rv = report(d, existed ? &d->old.cell : NULL, &d->new.cell, e);

@@ -22,6 +22,10 @@ struct table_pair {
     struct marks *marks;
     const struct page_parents *parents;
     const struct change_sink *sink;
+    const char *virtual_table; /* as in struct row_change */
+
+    /* Unless it is NULL, it is set if a row differs, and the sink gets no rows. Once it is set, no values are read. */
+    bool *has_changed;
 };
 
 /* Working memory. It begins as zeros but for the sorters' directories. */

@@ -178,3 +178,31 @@ enum table_role virtual_table_role(const char *virtual_name, const char *virtual
     }
     return ROLE_NONE;
 }
+
+/* The tables of sqlite-vec's module. A suffix is a pattern for GLOB. Those without a shape are left for its later versions. */
+static const struct {
+    const char *suffix, *shape;
+} vec0_tables[] = {
+    {"info", "(key TEXT PRIMARY KEY, value ANY)"},
+    {"chunks", "(chunk_id INTEGER PRIMARY KEY AUTOINCREMENT, size INTEGER NOT NULL,"},
+    {"rowids", "(rowid INTEGER PRIMARY KEY AUTOINCREMENT, id"}, {"auxiliary", "(rowid INTEGER PRIMARY KEY, value00"},
+    {"vector_chunks[0-9][0-9]", "(rowid PRIMARY KEY, vectors BLOB NOT NULL)"},
+    {"metadatachunks[0-9][0-9]", "(rowid PRIMARY KEY, data BLOB NOT NULL)"},
+    {"metadatatext[0-9][0-9]", "(rowid PRIMARY KEY, data TEXT)"},
+    {"*[a-z][0-9][0-9]", NULL}, /* it numbers the tables that it makes for a column */
+};
+
+enum storage_verdict virtual_table_storage(const char *virtual_sql, const char *suffix, const char *sql)
+{
+    if (!token_means(virtual_table_parse(virtual_sql).module, "vec0")) {
+        return STORAGE_POSSIBLE;
+    }
+    for (size_t i = 0; i < sizeof vec0_tables / sizeof *vec0_tables; i++) {
+        const char *shape = vec0_tables[i].shape;
+
+        if (sqlite3_strglob(vec0_tables[i].suffix, suffix) == 0) {
+            return shape != NULL && has_shape(sql, shape) ? STORAGE_CERTAIN : STORAGE_POSSIBLE;
+        }
+    }
+    return STORAGE_NO;
+}

@@ -33,4 +33,14 @@ enum table_role {
 enum table_role virtual_table_role(
     const char *virtual_name, const char *virtual_sql, const char *name, const char *sql);
 
+/* What the schema says of a table of ROLE_UNKNOWN. */
+enum storage_verdict {
+    STORAGE_NO, /* the module makes no such table */
+    STORAGE_POSSIBLE,
+    STORAGE_CERTAIN,
+};
+
+/* `suffix` is what follows the virtual table's name and an underscore in the table's name. */
+enum storage_verdict virtual_table_storage(const char *virtual_sql, const char *suffix, const char *sql);
+
 #endif

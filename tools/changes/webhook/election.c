@@ -4,7 +4,8 @@
  * Four numbers travel with the rounds of raft/lease/lock_renewal.h. Every member keeps the highest value of each in memory:
  *   - The last index that was delivered, under a token that no grant has. Members with a webhook also store it.
  *   - The earliest index at which a member was started with the webhook, counted down from INT64_MAX, under another. A new webhook
- *     begins there, so it does not matter which member takes the lock first, or whether that one dies at once.
+ *     begins there, so it does not matter which member takes the lock first, or whether that one dies at once. A member shares it even
+ *     while its feed starts, and members with a webhook store it.
  *   - The earliest end of a gap after the delivered index, likewise. The member that has it takes the lock before the others.
  *   - The best `enum rival` among the waiting members, under the holder's own token.
  *
@@ -83,6 +84,7 @@ static void share(struct election *el)
     if (el->delivered == 0) {
         el->start = INT64_MAX - member_api->share_progress(f, START_TOKEN(el->cluster), INT64_MAX - el->start);
         member_api->probe(f, START_TOKEN(el->cluster));
+        feed_state_lower_webhook_start(el->state, el->cluster, el->start);
     }
     el->shared_ms = clock_ms();
     if (member_api->probe(f, DELIVERED_TOKEN(el->cluster)) != 0 && el->answered_ms == 0) {

@@ -16,6 +16,7 @@
  *     seconds it resigns if another member is waiting, because that one may reach the receiver.
  *   - A request is too large (size_limit.h): it gets fewer transactions, and then one transaction is cut (parts.h).
  *   - The receiver is slow: the time for a request doubles until it is enough.
+ *   - The feed is slow to start: the member tells the others where the webhook has to begin, but does not compete yet.
  *   - The feed cannot go on: the sender resigns, and does not compete until it can.
  *   - The feed lacks changes that were not delivered: the sender resigns. It reports the gap only if no other member takes over.
  *   - The sender is killed, paused or cut off: its lease runs out.
@@ -62,7 +63,6 @@
 struct webhook {
     struct webhook_options options;
     char dir[PATH_MAX + 8];
-    struct feed_cursor start; /* the end of the feed when this began; all zeros if the feed was starting */
     pthread_t thread;
     pthread_mutex_t mutex;
     pthread_cond_t stopped;
@@ -565,18 +565,39 @@ static int compete(struct webhook *w, struct err *e)
     return rv;
 }
 
-/* Opens the election once the feed runs, and takes part in it. A feed that began after this webhook is sent from its
- * beginning. */
+/* Finds the feed's oldest cursor. While the feed starts, this member takes part in the election without competing, so that
+ * a member whose feed is quicker does not begin the webhook after this one's start. */
+static int await_feed(struct webhook *w, struct feed_cursor *oldest, struct err *e)
+{
+    const struct feed_cursor zero = {.index = 0};
+    int rv = find_cursor(w, &zero, oldest, e);
+    struct err ignored;
+
+    if (rv == DUST_OK || w->options.start.cluster == 0) {
+        return rv;
+    }
+    if (election_open(&w->election, w->options.path, w->options.start, false, &ignored) == DUST_OK) {
+        do {
+            (void)election_try(&w->election, CANDIDACY_NONE, &ignored);
+        } while (pause_for(w, ELECTION_LOOK_MS) && (rv = find_cursor(w, &zero, oldest, e)) == DUST_AGAIN);
+    }
+    election_close(&w->election);
+    return rv;
+}
+
+/* Opens the election once the feed runs, and takes part in it. If the webhook has no start in the feed's cluster, the
+ * feed is sent from its beginning. */
 static int open_and_compete(struct webhook *w, struct err *e)
 {
+    const struct feed_cursor start = w->options.start;
     struct feed_cursor oldest;
-    int rv = find_cursor(w, &(struct feed_cursor){.index = 0}, &oldest, e);
+    int rv = await_feed(w, &oldest, e);
 
     if (rv != DUST_OK) {
         return rv == DUST_NOTFOUND ? DUST_AGAIN : rv;
     }
     rv = election_open(
-        &w->election, w->options.path, w->start.cluster == oldest.cluster ? w->start : oldest, w->is_restored, e);
+        &w->election, w->options.path, start.cluster == oldest.cluster ? start : oldest, w->is_restored, e);
     if (rv == DUST_OK) {
         rv = compete(w, e);
     }
@@ -608,6 +629,19 @@ static void free_webhook(struct webhook *w)
     free(w);
 }
 
+/* Stores where a new webhook begins, so that it still begins there if this process is killed before it has sent anything. */
+static int store_start(const struct webhook_options *options, struct err *e)
+{
+    struct feed_state *state;
+    int rv = feed_state_open(options->path, &state, e);
+
+    if (rv == DUST_OK && options->start.cluster != 0) {
+        (void)feed_state_webhook_start(state, options->start.cluster, options->start.index);
+    }
+    feed_state_close(state);
+    return rv;
+}
+
 /* Creates the webhook's HTTP client, and starts its thread. */
 int webhook_start(const struct webhook_options *options, struct webhook **out, struct err *e)
 {
@@ -619,10 +653,6 @@ int webhook_start(const struct webhook_options *options, struct webhook **out, s
     }
     w->options = *options;
     data_dir(w->dir, sizeof w->dir, options->path);
-
-    /* Note the feed's end before returning, so that no later commit is missed. This fails if the feed is still
-     * starting. */
-    (void)find_cursor(w, NULL, &w->start, e);
     w->batch.body.dir = w->parts.body.dir = w->dir;
     w->watch.path = options->path;
     w->notices = (struct notices){.origin = options->origin, .log = options->log};
@@ -632,6 +662,9 @@ int webhook_start(const struct webhook_options *options, struct webhook **out, s
     pthread_mutex_init(&w->mutex, NULL);
     cond_init_monotonic(&w->stopped);
     rv = options->http->open(options->url, &w->client, e);
+    if (rv == DUST_OK) {
+        rv = store_start(options, e);
+    }
     if (rv == DUST_OK && (errnum = thread_begin(&w->thread, run, w)) != 0) {
         rv = err_sys(e, errnum, "cannot start a thread");
     }

@@ -3,6 +3,7 @@
 #define DUST_TOOLS_CHANGES_WEBHOOK_WEBHOOK_H
 
 #include "tools/archive/aws/http_client.h"
+#include "tools/changes/format/cursor.h"
 
 /* It is copied. Everything that it points to must stay valid until the webhook has stopped. */
 struct webhook_options {
@@ -11,11 +12,12 @@ struct webhook_options {
     const char *origin;
     const struct http_client_functions *http;
     void (*log)(const char *line); /* any thread */
+    struct feed_cursor start;      /* from feed_start */
 };
 
 struct webhook;
 
-/* A transaction that is committed afterwards is sent, if it is in the feed. */
+/* A transaction after options->start is sent, or the receiver is told of a gap. */
 int webhook_start(const struct webhook_options *options, struct webhook **out, struct err *e);
 
 /* The last transactions get about half a second. Call it before the feed stops. */
