@@ -90,6 +90,8 @@ def test_a_commit_before_the_copy_is_covered_by_a_gap(box, receiver, database, i
         missed = a.script(insert_into % 2, database=database)
         if is_killed:
             a.kill()
+        else:
+            wait_until("a waiting follower", lambda: "waiting: " in "".join(follower.stderr), 60)
     if is_killed:
         a.start()
     gap = wait_until("the gap", lambda: attempt_changes(a.file(database)).stdout and changes(a.file(database)), 60)[0]
