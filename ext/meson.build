@@ -57,6 +57,7 @@ dustext_sources = files(
   'conn/private_conn.c',
   'conn/program_trace.c',
   'conn/queries.c',
+  'conn/recording.c',
   'conn/rerun.c',
   'conn/savepoint.c',
   'conn/start_over.c',

@@ -71,9 +71,17 @@ static int redirected_step(sqlite3_stmt *stmt)
     refusing = redirected.stmt == stmt ? redirected.refusing : NULL;
     redirected = outer;
     if (refusing == NULL) {
+        if (rc != SQLITE_ROW && rc != SQLITE_DONE) {
+            recording_note_failure(shared, stmt);
+        }
         return rc;
     }
     return fail_again(refusing, stmt, SECOND_RUN_AFTER_STEP, SQLITE_INTERRUPT);
+}
+
+bool answers_is_redirected(const sqlite3_stmt *stmt)
+{
+    return redirected.stmt == stmt;
 }
 
 void answers_start(struct sqlite_lib *lib)

@@ -29,6 +29,9 @@
 /* Once for each copy of SQLite, by one thread at a time. */
 void answers_start(struct sqlite_lib *lib);
 
+/* Is this thread running the write through the redirected sqlite3_step, which tells recording.h of a failure? */
+bool answers_is_redirected(const sqlite3_stmt *stmt);
+
 /* A statement begins that is not a query. */
 void answers_begin(struct conn *c, sqlite3_stmt *stmt, const char *sql);
 

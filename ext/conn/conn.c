@@ -3,7 +3,7 @@
  * The hook is SQLITE_TRACE_STMT and SQLITE_TRACE_PROFILE. Before a statement that may write takes its snapshot, it
  * takes the write turn, waiting up to the connection's busy timeout; so that the snapshot is the head, and writers
  * queue instead of colliding. When the statement ends and has written nothing, the turn goes back. Between, the
- * statement's text is kept for the log.
+ * statement's text is kept for the log (recording.h).
  *
  * With transactions=immediate, the first query of a transaction takes the write lock in the same way. A query may also
  * have to wait for an earlier transaction to commit (queries.h).
@@ -84,6 +84,7 @@ void conn_forget(struct conn *c)
     }
     pthread_mutex_unlock(&conns.mutex);
     auto_mode_free(c);
+    recording_free(c);
     free(c);
 }
 
@@ -419,6 +420,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
         queries_begin_nested(c, stmt, sql);
         return;
     }
+    recording_begin_statement(c, sql);
     if (auto_mode_is_on(c)) {
         auto_mode_statement(c, stmt, sql);
     }
@@ -454,12 +456,7 @@ static void on_statement(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     }
     c->writer = stmt;
     take_turn(c, f, sql);
-    if (f->statements != STATEMENTS_OFF && (!may_begin_with(sql, 'B') || strncasecmp(sql, "BEGIN", 5) != 0)) {
-        char *expanded = f->statements == STATEMENTS_EXPANDED ? api->expanded_sql(stmt) : NULL;
-
-        sqltext_add(&f->sql, expanded != NULL ? expanded : sql);
-        api->free(expanded);
-    }
+    recording_add(c, stmt, sql);
     if (rows && may_be_pragma(sql, "pragma")) {
         queries_begin(c, stmt, sql); /* again, now that it holds the write lock */
     }
@@ -576,6 +573,7 @@ void conn_connected(struct sqlite_lib *lib, struct dfile *f, sqlite3 *db)
     if (c == NULL) {
         return; /* without the hook then */
     }
+    recording_free(c); /* its places are in the text of the file that was first */
     f->next = c->files;
     c->files = f;
     conn_share_tokens(c);
@@ -604,6 +602,7 @@ void conn_closing(struct sqlite_lib *lib, struct dfile *f)
         return;
     }
     early_rows_closing(c, f);
+    recording_free(c);
     if (f == c->locks.file) {
         c->locks.end(c);
     }

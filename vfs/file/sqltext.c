@@ -6,7 +6,8 @@
 void sqltext_add(struct sqltext *t, const char *sql)
 {
     static const char cut[] = " /* cut */";
-    const size_t room = SQL_TEXT_MAX - sizeof cut; /* for statements; behind them there is room for a newline and `cut` */
+    const size_t room =
+        SQL_TEXT_MAX - sizeof cut; /* for statements; behind them there is room for a newline and `cut` */
     size_t n = strlen(sql), from = t->len + (t->len != 0);
 
     if (t->cut || (t->text == NULL && (t->text = malloc(SQL_TEXT_MAX)) == NULL)) {
@@ -30,8 +31,25 @@ void sqltext_add(struct sqltext *t, const char *sql)
     }
 }
 
+struct sqltext_place sqltext_end(const struct sqltext *t)
+{
+    return (struct sqltext_place){.generation = t->generation, .len = t->len, .cut = t->cut};
+}
+
+void sqltext_go_back(struct sqltext *t, struct sqltext_place place)
+{
+    if (place.generation != t->generation) {
+        t->len = 0;
+        t->cut = false;
+    } else if (place.len <= t->len) {
+        t->len = place.len;
+        t->cut = place.cut;
+    }
+}
+
 void sqltext_forget(struct sqltext *t)
 {
+    t->generation++;
     t->len = 0;
     t->cut = false;
 }

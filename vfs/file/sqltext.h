@@ -19,14 +19,30 @@
 #define FILES_MARK "/* dust files */"
 #define AWAITED_FILES_MARK "/* dust files before a commit */"
 
+/* Follows a statement that has failed, if some of its changes may have stayed. */
+#define FAILED_MARK "/* the statement above failed */"
+
 struct sqltext {
     char *text; /* not terminated; NULL: none yet */
+    uint32_t len;
+    bool cut;
+    uint64_t generation; /* how often it has begun anew */
+};
+
+/* The end of the text at some time. */
+struct sqltext_place {
+    uint64_t generation;
     uint32_t len;
     bool cut;
 };
 
 /* Add a statement. Without memory it is left out. */
 void sqltext_add(struct sqltext *t, const char *sql);
+
+struct sqltext_place sqltext_end(const struct sqltext *t);
+
+/* Drop what was added after the place. That is everything if the text has begun anew since. */
+void sqltext_go_back(struct sqltext *t, struct sqltext_place place);
 
 /* Begin anew; the memory is kept. */
 void sqltext_forget(struct sqltext *t);
