@@ -17,7 +17,7 @@ http_sources = files(
   'core/client.c', 'core/textfile.c', 'core/users.c',
   'sql/body.c', 'sql/functions.c', 'sql/member.c', 'sql/patience.c', 'sql/results.c', 'sql/rows.c', 'sql/sandbox.c',
   'sql/script.c', 'sql/session.c',
-  'data/combine.c', 'data/data.c', 'data/pragmas.c', 'data/queue.c', 'data/reader.c', 'data/writer.c',
+  'data/combine.c', 'data/data.c', 'data/once.c', 'data/pragmas.c', 'data/queue.c', 'data/reader.c', 'data/writer.c',
   'backup/backup.c', 'backup/backup_file.c', 'backup/backup_read.c', 'backup/backup_sql.c',
   'backup/load.c', 'backup/load_file.c', 'backup/load_reader.c', 'backup/load_sql.c', 'backup/load_text.c',
   'backup/load_unistr.c', 'backup/load_warnings.c',

@@ -8,6 +8,7 @@
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/data/combine.h"
+#include "tools/http/data/once.h"
 #include "tools/http/data/pragmas.h"
 #include "tools/http/data/queue.h"
 #include "tools/http/data/reader.h"
@@ -170,6 +171,7 @@ static void write_alone(struct http_request *r, const struct body *body, bool sh
         .n_items = body->n_items,
         .statement_ms = statement_ms(r),
         .transaction = body->transaction || param_flag(r, "transaction"),
+        .bails = param_flag(r, "bail"),
         .shape = shape,
         .shows_reads = shows_reads,
         .shows_returning = !body->is_hqt && !param_flag(r, "noparse"),
@@ -269,7 +271,7 @@ void data_execute(struct http_request *r)
     unsigned takes = !queued ? TAKES_TEXT | TAKES_HQT : param_flag(r, "wait") ? TAKES_NOTHING : 0;
     struct body body = {0};
 
-    if (decode(r, takes, &body) && pragmas_check(r, &body)) {
+    if (decode(r, takes, &body) && pragmas_check(r, &body) && once_admit(r)) {
         if (queued) {
             answer_queued(r, &body);
         } else {
@@ -296,7 +298,7 @@ void data_request(struct http_request *r)
     if (decode(r, 0, &body) && pragmas_check(r, &body)) {
         if (body_is_all(&body, SQL_READ)) {
             answer_reads(r, &body, false);
-        } else {
+        } else if (once_admit(r)) {
             answer_writes(r, &body, true);
         }
     }

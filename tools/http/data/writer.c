@@ -290,7 +290,7 @@ static bool undo_in_ours(struct writer *w, const char *sql, bool undo, bool expi
 /* Makes w->error the current item's result, and ends the request if the error has ended its transaction. */
 static void add_error_result(struct writer *w)
 {
-    bool theirs_lost = w->owner == THEIRS && sqlite3_get_autocommit(w->db);
+    bool theirs_lost = w->owner == THEIRS && (w->job->bails || sqlite3_get_autocommit(w->db));
 
     /* Keep the error, because end_theirs writes all results of the client's transaction anew. */
     if (w->owner == THEIRS && (theirs_lost || w->their_error[0] == '\0')) {
@@ -302,6 +302,8 @@ static void add_error_result(struct writer *w)
     next_item(w);
     if (theirs_lost) {
         end_theirs(w, "an error has rolled back the request's transaction, so the statements after it were not run");
+    } else if (w->job->bails) {
+        w->at.item = w->job->n_items;
     }
     w->done = w->done || w->job->transaction;
 }

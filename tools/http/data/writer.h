@@ -19,7 +19,8 @@
  *
  * Failure cases:
  * - A statement fails: its item gets the error, and the item's other statements are skipped. With `transaction`, the
- *   request is rolled back and ends there. As in rqlite, the earlier results stay.
+ *   request is rolled back and ends there. As in rqlite, the earlier results stay. With `bails`, the request ends
+ *   there too: the client's own transaction is rolled back, and the statements before it are committed.
  * - The client's own transaction is rolled back by an error, or is left open: all its items get an error, and the
  *   request ends with one.
  * - A commit fails for good, its outcome stays unknown, the client goes away or the results cannot be stored: the
@@ -38,6 +39,7 @@ struct write_job {
     unsigned n_requests; /* that the items come from, if they are several */
     uint64_t statement_ms;
     bool transaction;
+    bool bails; /* no statement runs after one that has failed */
 
     struct shape shape;
     bool shows_reads, shows_returning; /* otherwise these are answered like any write */

@@ -34,6 +34,11 @@ const char *function_refusal(const char *name, size_t size, bool may_write)
         return "SQL over HTTP cannot take a named lock, because a request has no connection of its own. Use a program "
                "that loads dust, or `dust run --lock`";
     }
+    if (sql_word_is(name, size, "dust_transfer")) {
+        return "SQL over HTTP cannot hand over leadership. Use POST /leader, `dust transfer`, or \"Make leader\" in "
+               "the "
+               "console's overview";
+    }
     return "SQL over HTTP cannot administer the cluster or name files. Use the `dust` command, or a route such as "
            "/remove or /db/backup";
 }

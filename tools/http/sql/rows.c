@@ -3,6 +3,7 @@
 #include <stdlib.h>
 #include <string.h>
 
+#include "tools/common/json.h"
 #include "tools/common/utf8.h"
 #include "tools/http/util/dates.h"
 
@@ -190,6 +191,19 @@ static void write_integer(struct rows *r, const struct column *c)
     }
 }
 
+/* rqlite writes 1.0 as 1. A raw value keeps its point, which sets it apart from an integer. */
+static void write_real(struct rows *r, const struct column *c)
+{
+    char text[JSON_NUMBER_MAX + sizeof ".0"];
+    char *end = json_real(text, sqlite3_column_double(r->stmt, c->index), JSON_HTTP);
+
+    *end = '\0';
+    if (r->shape.raw && strpbrk(text, ".e") == NULL) {
+        memcpy(end, ".0", sizeof ".0");
+    }
+    output_literal(r->out, text);
+}
+
 /* Chooses how a text or a blob is written. A date is written at once, and anything else in parts by rows_write. */
 static void begin_bytes(struct rows *r, const struct column *c, bool is_blob)
 {
@@ -222,7 +236,7 @@ static void begin_value(struct rows *r, const struct column *c)
     } else if (type == SQLITE_INTEGER) {
         write_integer(r, c);
     } else if (type == SQLITE_FLOAT) {
-        output_real(r->out, sqlite3_column_double(r->stmt, c->index));
+        write_real(r, c);
     } else {
         begin_bytes(r, c, type == SQLITE_BLOB);
     }
