@@ -93,10 +93,27 @@ class Page:
     def focused(self):
         return self.script("return document.activeElement.id || document.activeElement.textContent")
 
-    def start(self, sql):
-        """Pastes into the editor, and presses Ctrl+Enter."""
+    def click(self, selector, count):
+        """One click of the mouse. `count` is 2 for the second of a double click."""
+        x, y = self.script("const box = document.querySelector(arguments[0]).getBoundingClientRect();"
+                           "return [box.x + box.width / 2, box.y + box.height / 2]", selector)
+        for kind in ("mousePressed", "mouseReleased"):
+            self.chromium.execute_cdp_cmd("Input.dispatchMouseEvent",
+                                          {"type": kind, "x": x, "y": y, "button": "left", "clickCount": count})
+
+    def hold_enter(self, repeats):
+        """One event of a key that is held down. All but the first repeat."""
+        self.chromium.execute_cdp_cmd("Input.dispatchKeyEvent", {
+            "type": "keyDown", "key": "Enter", "text": "\r", "windowsVirtualKeyCode": 13, "autoRepeat": repeats})
+
+    def paste(self, sql):
+        """Replaces the editor's text."""
         self.script("const editor = document.getElementById('sql'); editor.focus(); editor.select()")
         self.chromium.execute_cdp_cmd("Input.insertText", {"text": sql})
+
+    def start(self, sql):
+        """Pastes into the editor, and presses Ctrl+Enter."""
+        self.paste(sql)
         self.type(CONTROL, ENTER)
 
     def run(self, sql):
@@ -117,10 +134,25 @@ class Page:
         """What the browser has complained of since the last call."""
         return [entry["message"] for entry in self.chromium.get_log("browser") if entry["level"] == "SEVERE"]
 
+    def events(self, method):
+        """The parameters of the browser's events of one kind. All events since the last call are used up."""
+        events = [json.loads(entry["message"])["message"] for entry in self.chromium.get_log("performance")]
+        return [event["params"] for event in events if event["method"] == method]
+
     def requests(self):
         """The URLs that the page has asked for since the last call."""
-        events = [json.loads(entry["message"])["message"] for entry in self.chromium.get_log("performance")]
-        return [event["params"]["request"]["url"] for event in events if event["method"] == "Network.requestWillBeSent"]
+        return [event["request"]["url"] for event in self.events("Network.requestWillBeSent")]
+
+    def wait_for_download(self):
+        """How it has ended: completed or canceled."""
+        ends = []
+
+        def ended():
+            states = [event["state"] for event in self.events("Page.downloadProgress")]
+            ends.extend(state for state in states if state != "inProgress")
+            return ends
+        wait_until("the download ends", ended, every=0.2)
+        return ends[0]
 
     def wait_for_polls(self, n):
         """Waits for n more requests for the status. Returns the URLs since the last call of requests()."""

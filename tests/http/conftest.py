@@ -3,6 +3,7 @@ import pytest
 
 from api import Server, start_cluster
 from browser import Page, start_chromium
+from proxy import Proxy
 
 
 @pytest.fixture
@@ -15,6 +16,12 @@ def server(box):
 def servers(box):
     """A cluster of three. The first one leads, as yet."""
     return start_cluster(box)
+
+
+@pytest.fixture
+def proxy(box):
+    with Proxy(box) as running:
+        yield running
 
 
 @pytest.fixture(scope="module")

@@ -12,7 +12,6 @@ import tool
 from api import DUST, Server
 from browser import CONTROL, ENTER, LEFT, TAB
 from cluster import LIB, Process, plain, wait_until
-from proxy import Proxy
 
 MARKUP = "<script>window.ran=1</script><img src=x onerror=window.ran=1>"
 COUNT_TO = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT %d) "
@@ -55,7 +54,7 @@ def test_the_holder_of_the_write_lock_is_shown(box, page, servers):
     page.open(servers[1])
     page.wait_for("#members", f"write lock: process {holder.pid}, for ")
     page.open(servers[2])
-    marked = servers[1].address + "write lock"
+    marked = servers[1].address + "latest writer"
     wait_until("the other member is marked", lambda: marked in [row[0] for row in page.cells("#members tr")])
 
 
@@ -63,7 +62,7 @@ def test_the_holder_of_a_named_lock_is_shown(box, page, servers):
     Process(box, [DUST, "run", "--db", servers[1].path, "--lock", "app", "--", "cat"])
     page.open(servers[2])
     marked = servers[1].address + "lock app: held" + "program: running"
-    wait_until("its member is marked", lambda: any(row[0].replace("write lock", "") == marked
+    wait_until("its member is marked", lambda: any(row[0].replace("latest writer", "") == marked
                                                    for row in page.cells("#members tr")))
     assert 'dust_lock_held{name="app",holder="%s"} 1' % servers[1].address in servers[1].get("/metrics").text
 
@@ -87,6 +86,7 @@ def test_failures_of_members_appear(page, servers, tmp_path):
     wait_until("three members are up", lambda: members(page) == healthy)
     assert page.texts("#banner") == []
     page.wait_for("#advice", "has an archive")
+    assert "`" not in page.texts("#advice")[0]
     wait_until("it knows all starts",
                lambda: len(tool.as_json("sql", "SELECT 1 FROM dust_starts WHERE kind = 'serve'", c.path)) == 3,
                every=0.3)
@@ -101,7 +101,7 @@ def test_failures_of_members_appear(page, servers, tmp_path):
 
     b.kill9()
     page.wait_for("#banner", "The cluster has no leader")
-    assert page.chromium.title.startswith("No leader")
+    assert page.chromium.title.startswith("No leader") and "`" not in page.texts("#banner")[0]
     page.press("Download backup")
     page.wait_for("#backup-error", "There is no leader")
     assert plain(page.download(tmp_path, "Download this member’s copy", "*.db"), "PRAGMA integrity_check") == [("ok",)]
@@ -223,6 +223,8 @@ def test_the_log_filters_pages_and_keeps_a_selection(page, server):
 
     page.press("Older")
     page.wait_for("#log tr:first-child", "'10%'")
+    page.press("Newer")
+    page.wait_for("#log tr:first-child", "'new'")
     page.find("#log-filter").send_keys("'5%")
     wait_until("one entry matches", lambda: len(page.cells("#log tr")) == 1)
     page.wait_for("#log", "'5%'")
@@ -331,12 +333,6 @@ def test_an_offline_member_says_why(page, server):
     Path(server.path).rename(server.path + ".moved")
     page.wait_for("#banner", "This member is offline")
     page.wait_for("#events", "is no longer the file that this member opened")
-
-
-@pytest.fixture
-def proxy(box):
-    with Proxy(box) as running:
-        yield running
 
 
 @pytest.mark.parametrize("advertised", [False, True], ids=["host passed on", "url advertised"])

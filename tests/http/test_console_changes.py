@@ -56,6 +56,7 @@ def test_the_list_is_bounded_and_can_be_paused_and_filtered(page, box):
                    COUNT_TO % 20000 + "INSERT INTO t SELECT i FROM n")
     page.wait_for("#changes tr:first-child", "a 20000")
     assert [row[3] for row in shown(page)] == ["a %d" % i for i in range(20000, 19800, -1)]
+    assert page.texts("#changes-left-out") == ["Older changes are left out. dust changes lists them all."]
 
     page.press("Pause")
     commit_each(server, "INSERT INTO t VALUES(hex(zeroblob(2000000)))", "INSERT INTO t VALUES('late')")
@@ -67,6 +68,7 @@ def test_the_list_is_bounded_and_can_be_paused_and_filtered(page, box):
     page.find("#changes-filter").send_keys("rare")
     wait_until("it shows that table", lambda: [row[:2] for row in shown(page)] == [["rare", "insert"],
                                                                                    ["rare", "create table"]])
+    assert page.texts("#changes-left-out") == []
 
 
 def test_it_catches_up_after_another_view_and_after_a_restart(page, box):

@@ -262,6 +262,8 @@ const struct route *routes_admit(struct http_request *r)
         return route;
     } else if (route == NULL) {
         reply_empty(r, MHD_HTTP_NOT_FOUND);
+    } else if (route->handler == console_get && console_needs_login(r)) {
+        console_ask_for_login(r);
     } else if (access_check_permissions(r, route->permissions) && (method_of(r) & route->methods) == 0) {
         reply_empty(r, MHD_HTTP_METHOD_NOT_ALLOWED);
     } else if (r->status == 0) {

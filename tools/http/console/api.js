@@ -1,8 +1,8 @@
 // Requests to the server's ordinary HTTP API.
-import {button, notice} from './dom.js';
+import {button, notice, prose} from './dom.js';
 import {size} from './format.js';
 
-/** @typedef {null|number|bigint|string|number[]} Value A SQL value. An array is a blob. */
+/** @typedef {null|number|bigint|WholeReal|string|number[]} Value A SQL value. An array is a blob. */
 /**
  * @typedef {Object} Result The outcome of one statement.
  * @property {string} [error] Why it failed.
@@ -25,8 +25,22 @@ const ROOT = new URL('..', location.origin + location.pathname);
 /** @type {?string} The database that the page's URL names. Without one, it is the member's first. */
 export const DATABASE = new URLSearchParams(location.search).get('database') || null;
 
-// An escape, a quote, or a long integer. A pattern for a whole string would overflow the stack on a long one.
-const JSON_LANDMARK = /\\.|"|([[,:])(-?\d{16,})(?=[,\]}])/g;
+// An escape, a quote, a long integer or a whole real. A pattern for a whole string would overflow the stack on a long
+// one.
+const JSON_LANDMARK = /\\.|"|([[,:])(-?\d{16,}|-?\d+\.0)(?=[,\]}])/g;
+
+// A real such as 1.0, which as a number would pass for an integer.
+export class WholeReal {
+    /** @param {string} text Its digits. */
+    constructor(text) {
+        this.text = text;
+    }
+
+    /** @returns {string} Its digits. */
+    toString() {
+        return this.text;
+    }
+}
 
 export class ApiError extends Error {
     /**
@@ -38,40 +52,41 @@ export class ApiError extends Error {
         this.kind = kind;
         this.isForbidden = false; // denied, although the login is good
         this.status = undefined; // of the response, if the kind is failed
+        this.didNothing = kind === 'denied'; // it is certain that the request has changed nothing
     }
 }
 
 /**
  * @param {string} text JSON.
- * @returns {*} Its value. Integers that a double cannot hold become bigints.
+ * @returns {*} Its value. Integers that a double cannot hold become bigints, and whole reals WholeReals.
  */
 function parseExactly(text) {
-    if (!/[[,:]-?\d{16}/.test(text)) {
+    if (!/[[,:]-?\d{16}|\d\.0[,\]}]/.test(text)) {
         return JSON.parse(text);
     }
     let inString = false;
     const marked = text.replace(JSON_LANDMARK, (match, before, digits) => {
         inString = match === '"' ? !inString : inString;
-        const inexact = digits && !inString && !Number.isSafeInteger(Number(digits));
-        return inexact ? `${before}{"$integer":"${digits}"}` : match;
+        const inexact = digits && !inString && (digits.endsWith('.0') || !Number.isSafeInteger(Number(digits)));
+        return inexact ? `${before}{"$number":"${digits}"}` : match;
     });
-    return restoreIntegers(JSON.parse(marked));
+    return restoreNumbers(JSON.parse(marked));
 }
 
 /**
  * Several times faster than a reviver for JSON.parse.
  * @param {*} value Parsed JSON, with the marks of parseExactly.
- * @returns {*} The same value, with bigints for the marks.
+ * @returns {*} The same value, with bigints and WholeReals for the marks.
  */
-function restoreIntegers(value) {
+function restoreNumbers(value) {
     if (value === null || typeof value !== 'object') {
         return value;
     }
-    if (value.$integer) {
-        return BigInt(value.$integer);
+    if (value.$number) {
+        return value.$number.endsWith('.0') ? new WholeReal(value.$number) : BigInt(value.$number);
     }
     for (const key of Array.isArray(value) ? value.keys() : Object.keys(value)) {
-        value[key] = restoreIntegers(value[key]);
+        value[key] = restoreNumbers(value[key]);
     }
     return value;
 }
@@ -119,6 +134,16 @@ function throwAsApiError(error) {
 }
 
 /**
+ * A proxy's answer proves nothing, because the proxy may have passed the request on. Nor does 409, which is the answer
+ * to the second copy of a request.
+ * @param {Response} response An answer that is not a success.
+ * @returns {boolean} Whether a member has refused the request before it changed anything.
+ */
+function isRefusal({headers, status}) {
+    return headers.has('X-Rqlite-Version') && status !== 409 && (status < 500 || status === 503);
+}
+
+/**
  * @param {string} path The route and its parameters.
  * @param {string} permission The permission that it needs, for the error message.
  * @param {Object} options For fetch.
@@ -142,7 +167,7 @@ async function send(path, permission, options) {
     const isPage = (response.headers.get('Content-Type') || '').startsWith('text/html'); // from a proxy
     const error = new ApiError('failed', (!isPage && text.trim().slice(0, 1000)) ||
         `The HTTP status of ${routeUrl(path)} is ${response.status}. If there is a proxy, check that it passes it on.`);
-    throw Object.assign(error, {status: response.status});
+    throw Object.assign(error, {status: response.status, didNothing: isRefusal(response)});
 }
 
 /**
@@ -160,6 +185,18 @@ export async function call(path, permission, signal, statements) {
     } catch {
         throw new ApiError('failed', 'The server’s answer is not valid JSON.');
     }
+}
+
+/**
+ * @param {string} path The route and its parameters.
+ * @param {string} permission The permission that it needs, for the error message.
+ * @param {Object} [body] Makes it a POST.
+ * @returns {Promise<string>} The text of the response. Rejects with an ApiError.
+ */
+export async function callForText(path, permission, body) {
+    const post = body ? {method: 'POST', body: JSON.stringify(body)} : {};
+    const response = await send(path, permission, {signal: AbortSignal.timeout(GIVE_UP_MS), ...post});
+    return readBody(response).catch(throwAsApiError);
 }
 
 /**
@@ -218,5 +255,5 @@ export async function readLocally(...statements) {
  * @returns {HTMLElement} A message with a button.
  */
 export function failureNotice(title, error, retry) {
-    return notice(error.kind === 'denied' ? 'warn' : 'bad', title, error.message, button('Try again', retry));
+    return notice(error.kind === 'denied' ? 'warn' : 'bad', title, prose(error.message), button('Try again', retry));
 }

@@ -61,6 +61,27 @@ function tableRow({index, time, merged}, table, kind, key, details) {
 }
 
 /**
+ * @param {Object} event The transaction.
+ * @param {Object} change One of its changes. That of a virtual table's own storage has no values.
+ * @returns {HTMLElement} Its row in the table.
+ */
+function changeRow(event, change) {
+    const versions = [change.before, change.after].filter(Boolean);
+    return tableRow(event, change.table, tag(change.op, TONES[change.op]), shownColumns(change.key || {}),
+        versions.length > 0 ? shownColumns(...versions) : [tag('no values')]);
+}
+
+/**
+ * @param {Object} event The transaction.
+ * @param {Object} change One of its changes of the schema.
+ * @returns {HTMLElement} Its row in the table.
+ */
+function schemaRow(event, change) {
+    return tableRow(event, change.table, tag(`${change.op} ${change.type}`, 'warn'), [],
+        expandable(change.after || change.before || change.name, SQL_SHOWN, colored));
+}
+
+/**
  * @param {Message} message An event.
  * @param {number} most How many rows are wanted.
  * @returns {HTMLElement[]} Its last changes, the last one first.
@@ -71,11 +92,10 @@ export function changeRows({id, data}, most) {
             [`The console shows events of up to ${size(MAX_EVENT_LENGTH)}. Use “dust changes” to see this one.`])];
     }
     const event = parseEvent(data);
-    const rows = [...event.schema, ...event.changes].slice(-most).reverse().map((change) => (change.key
-        ? tableRow(event, change.table, tag(change.op, TONES[change.op]), shownColumns(change.key),
-            shownColumns(...[change.before, change.after].filter(Boolean)))
-        : tableRow(event, change.table, tag(`${change.op} ${change.type}`, 'warn'), [],
-            expandable(change.after || change.before || change.name, SQL_SHOWN, colored))));
+    const rows = [
+        ...event.schema.slice(-most).map((change) => schemaRow(event, change)),
+        ...event.changes.slice(-most).map((change) => changeRow(event, change)),
+    ].slice(-most).reverse();
     if (event.error) {
         rows.unshift(tableRow(event, null, tag('error', 'bad'), [], expandable(event.error, SQL_SHOWN)));
     }

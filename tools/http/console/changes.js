@@ -5,7 +5,7 @@
 // the table has the focus or selected text.
 import {failureNotice} from './api.js';
 import {changeRows} from './change_rows.js';
-import {byId, isBeingRead, notice, onPress, update} from './dom.js';
+import {byId, isBeingRead, notice, onPress, prose, update} from './dom.js';
 import {MAX_EVENT_LENGTH, readFeed} from './feed.js';
 import {plural} from './format.js';
 
@@ -28,6 +28,7 @@ let paused = false;
 let waiting = [];
 let waitingLength = 0;
 let arrived = 0; // events since the last drawing, with those that no longer wait
+let isShortened = false; // older changes than those in the list are left out
 let connecting = 0;
 let drawing = 0;
 
@@ -41,13 +42,14 @@ function clearWaiting() {
 /** @returns {void} */
 function drawWaiting() {
     const rows = [];
-    for (let i = waiting.length - 1; i >= 0 && rows.length < ROWS; i--) {
-        rows.push(...changeRows(waiting[i], ROWS - rows.length));
+    for (let i = waiting.length - 1; i >= 0 && rows.length <= ROWS; i--) {
+        rows.push(...changeRows(waiting[i], ROWS + 1 - rows.length)); // one too many shows that some are left out
     }
     if (arrived > waiting.length) {
         body.replaceChildren(); // or the list would have a gap
     }
     body.prepend(...rows);
+    isShortened = isShortened || arrived > waiting.length || body.children.length > ROWS;
     [...body.children].slice(ROWS).forEach((row) => row.remove());
     clearWaiting();
 }
@@ -59,9 +61,12 @@ function draw() {
         drawWaiting();
     }
     const state = isHeld ? `Paused${paused ? '' : ' while you read'}, ${plural(arrived, 'new event')}` : 'Live';
-    update(byId('changes-note'), `${isLive ? state : 'Not connected'}, newest first`);
+    const extent = isShortened ? `only the newest ${plural(body.children.length, 'change')}` : 'newest first';
+    update(byId('changes-note'), `${isLive ? state : 'Not connected'}, ${extent}`);
     update(byId('changes-pause'), paused ? 'Resume' : 'Pause');
     byId('changes-table').hidden = body.children.length === 0;
+    byId('changes-left-out').hidden = !isShortened;
+    update(byId('changes-left-out'), 'Older changes are left out. ', prose('`dust changes` lists them all.'));
     byId('changes-empty').hidden = body.children.length > 0;
     update(byId('changes-empty'), byId('changes-filter').value ? 'No table with exactly this name has changed yet.'
         : 'Changes appear here as they are committed, on any member.');
@@ -167,6 +172,7 @@ byId('changes-filter').addEventListener('input', () => {
     reconnect(TYPING_PAUSE_MS);
     cursor = start;
     paused = false;
+    isShortened = false;
     clearWaiting();
     body.replaceChildren();
     update(byId('changes-gap'));

@@ -67,6 +67,22 @@ export function onPress(node, action) {
 }
 
 /**
+ * Keeps the second click of a double click, and the repeats of a key that is held down, from pressing a button again.
+ * @param {HTMLElement} node A button.
+ * @returns {HTMLElement} The button.
+ */
+export function pressedOnce(node) {
+    node.addEventListener('click', (event) => {
+        if (event.detail > 1) {
+            event.preventDefault();
+            event.stopImmediatePropagation();
+        }
+    }, {capture: true});
+    node.addEventListener('keydown', (event) => event.key === 'Enter' && event.repeat && event.preventDefault());
+    return node;
+}
+
+/**
  * Uses aria-disabled, because a button with `disabled` would lose the focus.
  * @param {HTMLElement} node A button.
  * @param {boolean} enabled Whether it can be pressed.
@@ -95,9 +111,18 @@ export function tag(text, tone = '') {
 }
 
 /**
+ * @param {string} text A message of dust's, which has its commands in backticks.
+ * @returns {DocumentFragment} The message, with those in the font for code.
+ */
+export function prose(text) {
+    return fill(document.createDocumentFragment(), {},
+        text.split(/`([^`]+)`/).map((part, i) => (i % 2 === 0 ? part : element('code', {}, part))));
+}
+
+/**
  * @param {string} tone warn or bad.
- * @param {string} title What happened.
- * @param {string} detail The cause or the remedy.
+ * @param {Child} title What happened.
+ * @param {Child} detail The cause or the remedy.
  * @param {...Child} more Links or a button.
  * @returns {HTMLElement} A message in a box.
  */

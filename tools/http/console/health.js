@@ -1,5 +1,5 @@
 // The findings of `dust doctor`: the worst in a word, the problems above every view, and the advice in the overview.
-import {byId, element, notice, update} from './dom.js';
+import {byId, element, notice, prose, update} from './dom.js';
 import {consoleLink} from './members.js';
 
 /**
@@ -42,7 +42,8 @@ function judgeReport({findings}) {
  * @returns {?HTMLElement} Its box, if it has a headline.
  */
 function box({tone, title, detail, command}, links = []) {
-    return title ? notice(tone, title, detail, command && element('code', {class: 'text'}, command), ...links) : null;
+    const remedy = command && element('code', {class: 'text'}, command);
+    return title ? notice(tone, prose(title), prose(detail || ''), remedy, ...links) : null;
 }
 
 /**

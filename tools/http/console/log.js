@@ -24,6 +24,7 @@ const body = byId('log');
 
 let paused = false;
 let before = Infinity; // the page shows entries below this index
+let newerPages = []; // `before` of each page that Older has left
 let replace = true; // the rows on the page do not belong to the present filter or page
 let appliedAtQuery = null;
 let timer = 0;
@@ -51,6 +52,7 @@ function showControls() {
     const state = paused ? 'Paused' : 'Live';
     update(byId('log-note'), `${isBeingRead(body) ? 'Paused while you read' : state}, newest first`);
     update(byId('log-pause'), paused ? 'Resume' : 'Pause');
+    setEnabled(byId('log-newer'), newerPages.length > 0);
     setEnabled(byId('log-older'), body.children.length === PAGE_SIZE);
 }
 
@@ -130,6 +132,7 @@ export function showLog() {
 
 byId('log-filter').addEventListener('input', () => {
     before = Infinity;
+    newerPages = [];
     restart(TYPING_PAUSE_MS);
 });
 onPress(byId('log-pause'), () => {
@@ -138,11 +141,19 @@ onPress(byId('log-pause'), () => {
         showControls();
     } else {
         before = Infinity;
+        newerPages = [];
         restart(0);
     }
 });
 onPress(byId('log-older'), () => {
     paused = true;
-    before = Number(body.lastChild.dataset.index);
+    if (!replace) {
+        newerPages.push(Number(body.firstChild.dataset.index) + 1);
+        before = Number(body.lastChild.dataset.index);
+        restart(0);
+    }
+});
+onPress(byId('log-newer'), () => {
+    before = newerPages.pop();
     restart(0);
 });

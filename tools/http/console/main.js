@@ -2,13 +2,14 @@
 import {downloadBackup} from './backup.js';
 import {showChanges} from './changes.js';
 import {showDatabases} from './databases.js';
-import {byId, onPress} from './dom.js';
-import {runInEditor} from './editor.js';
+import {byId, onPress, pressedOnce} from './dom.js';
+import {browse} from './editor.js';
 import {showHealth} from './health.js';
 import {showLog} from './log.js';
 import {showOverview} from './overview.js';
 import {showSchema} from './schema.js';
 import {onStatus, pollStatus} from './status.js';
+import {showUser} from './user.js';
 
 const links = [...document.querySelectorAll('nav a')];
 const onEntering = {'#/schema': showSchema, '#/log': showLog};
@@ -28,15 +29,16 @@ function showView() {
 }
 
 byId('not-loaded').remove();
-onPress(byId('backup'), downloadBackup);
+onPress(pressedOnce(byId('backup')), downloadBackup);
 byId('schema').addEventListener('query', (event) => {
     location.hash = '#/sql';
     showView();
-    runInEditor(event.detail);
+    browse(event.detail);
 });
 window.addEventListener('hashchange', showView);
 showView();
 onStatus(showDatabases);
 onStatus(showHealth);
 onStatus(showOverview);
+onStatus(showUser);
 pollStatus();

@@ -1,8 +1,11 @@
 // The table of members.
-import {byId, element, tag, updateRows} from './dom.js';
+import {DATABASE, callForText} from './api.js';
+import {button, byId, element, notice, pressedOnce, prose, tag, update, updateRows} from './dom.js';
 import {count, duration} from './format.js';
 
 const STATES = {up: ['Up', 'good'], down: ['Down', 'bad']};
+
+let isHandingOver = false;
 
 /**
  * @param {Object[]} members The rows of dust_members.
@@ -17,23 +20,56 @@ export function countVoters(members) {
 /**
  * @param {Object} member A row of dust_members.
  * @param {string} [prefix] Text before the address.
- * @returns {?HTMLElement} A link to its console, if it has announced an HTTP address.
+ * @returns {?HTMLElement} A link to its console for the same database, if it has announced an HTTP address.
  */
 export function consoleLink(member, prefix = '') {
     const match = /^https?:\/\/([^/?#@\\\s][^?#@\\\s]*?)\/?$/.exec(member.http || '');
-    return match && element('a', {href: `${match[0].replace(/\/$/, '')}/console/`}, prefix + match[1]);
+    const choice = DATABASE === null ? '' : `?database=${encodeURIComponent(DATABASE)}`;
+    return match && element('a', {href: `${match[0].replace(/\/$/, '')}/console/${choice}`}, prefix + match[1]);
+}
+
+/**
+ * @param {Object} member A row of dust_members.
+ * @returns {Promise<void>} Settles when it leads, or the page says what is known.
+ */
+async function makeLeader({id, address}) {
+    if (isHandingOver) {
+        return;
+    }
+    isHandingOver = true;
+    update(byId('leader-error'), notice('', 'Handing over', `${address} is to lead.`));
+    try {
+        await callForText('leader?wait', 'leader-ops', {id: String(id)});
+        update(byId('leader-error'));
+    } catch (error) {
+        // This route also answers 503 if the transfer has begun, and is not confirmed in time.
+        const isRefused = error.didNothing && error.status !== 503;
+        update(byId('leader-error'), isRefused ? notice('bad', 'Leadership was not handed over', prose(error.message))
+            : notice('warn', 'The handover is not confirmed. The table shows who leads', prose(error.message)));
+    }
+    isHandingOver = false;
+}
+
+/**
+ * @param {Object} member A row of dust_members.
+ * @returns {?HTMLElement} A button, if it can take over as leader.
+ */
+function leaderButton(member) {
+    const canLead = member.role === 'voter' && member.state === 'up' && !member.is_leader;
+    return canLead ? pressedOnce(button('Make leader', () => makeLeader(member), {class: 'link'})) : null;
 }
 
 /**
  * @param {Object} member A row of dust_members.
  * @param {Object<string, string|number>} status dust_status.
- * @returns {?HTMLElement} A mark, if the member holds the write lock. Only the holder knows the process and the age.
+ * @returns {?HTMLElement} A mark, if the member holds the write lock. Of another member, only the write lease is
+ *     known, which stays with the last writer while nobody writes.
  */
 function lockMark(member, status) {
-    const process = member.is_self && status.turn_process;
-    const detail = process ? `: process ${process}, for ${duration(status.turn_age_ms)}` : '';
-    const holds = process || (!member.is_self && String(member.id) === String(status.turn_holder));
-    return holds ? tag(`write lock${detail}`) : null;
+    if (member.is_self && status.turn_process) {
+        return tag(`write lock: process ${status.turn_process}, for ${duration(status.turn_age_ms)}`);
+    }
+    return !member.is_self && String(member.id) === String(status.turn_holder) ? tag('latest writer') : null;
 }
 
 /**
@@ -68,7 +104,8 @@ function memberRow(member, {status, locks, programs}) {
         element('td', {'class': 'number', 'data-label': 'Contact'}, heard ? duration(member.last_contact_ms) : '–'),
         element('td', {'class': 'number', 'data-label': 'ID'}, String(member.id)),
         element('td', {'data-label': 'Version'}, member.version || '–'),
-        element('td', {'data-label': 'Console'}, consoleLink(member) || '–'));
+        element('td', {'data-label': 'Console'}, consoleLink(member) || '–'),
+        element('td', {}, leaderButton(member)));
 }
 
 /**

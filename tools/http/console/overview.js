@@ -3,7 +3,7 @@ import {failureNotice} from './api.js';
 import {showArchives} from './archives.js';
 import {Chart} from './chart.js';
 import {chosen} from './databases.js';
-import {byId, element, update, updateRows} from './dom.js';
+import {byId, element, prose, update, updateRows} from './dom.js';
 import {count, duration, measure, moment, plural, size} from './format.js';
 import {countVoters, showMembers} from './members.js';
 import {pollStatus} from './status.js';
@@ -75,7 +75,7 @@ function showEvents(status) {
         const time = event.split(' ', 1)[0];
         return element('li', {'data-key': event},
             element('time', {datetime: time}, moment(time)),
-            element('span', {class: 'text'}, event.slice(time.length + 1)));
+            element('span', {class: 'text'}, prose(event.slice(time.length + 1))));
     }));
 }
 

@@ -1,17 +1,29 @@
 // The schema: a list of tables and views, and the columns, indexes and triggers of the chosen one.
+//
+// While the view is visible, it is read again whenever the applied index has moved. Counting reads whole tables, so the
+// view waits at least ten times as long as the last round took.
 import {failureNotice, readLocally} from './api.js';
 import {COUNT_BOUND, countBounded, countRows} from './counts.js';
-import {button, byId, element, notice, tag, update} from './dom.js';
+import {button, byId, element, notice, tag, update, updateRows} from './dom.js';
 import {count, plural} from './format.js';
-import {quoteName, quoteText} from './sql.js';
+import {quoteText} from './sql.js';
+import {latest} from './status.js';
 import {colored} from './text.js';
 
 /** @typedef {{type: string, name: string, tbl_name: string, sql: ?string}} Entry A row of sqlite_schema. */
 
+const INTERVAL_MS = 2000;
+
 /** @type {Entry[]} */
 let entries = [];
-/** @type {?Entry} */
+/** @type {?string} The name of the table or view that is shown. */
 let chosen = null;
+/** @type {Map<string, string>} What the list says of each table's rows. */
+const listedCounts = new Map();
+
+let appliedAtRead = null;
+let timer = 0;
+let generation = 0; // counts the rounds, so that a late answer can be dropped
 
 /** @returns {HTMLElement[]} The items of the list, and those of the folded one. */
 function listItems() {
@@ -103,33 +115,47 @@ async function readDetails(entry) {
 }
 
 /**
- * @param {Entry} entry The table or view to show.
- * @returns {Promise<void>} Settles when it is shown, or another one has been chosen.
+ * @param {string} name A table in the list.
+ * @param {number} n How many rows it has.
+ * @returns {void}
  */
-async function choose(entry) {
-    chosen = entry;
-    for (const item of listItems()) {
-        item.firstChild.setAttribute('aria-current', String(item.dataset.name === entry.name));
-    }
+function showListedCount(name, n) {
+    listedCounts.set(name, n > COUNT_BOUND ? `${count(COUNT_BOUND)}+` : count(n));
+    update(listItems().find((item) => item.dataset.name === name).querySelector('.rows'), listedCounts.get(name));
+}
+
+/**
+ * @param {Entry} entry The table or view to show.
+ * @returns {Promise<void>} Settles when it is shown with its count, or another round has begun.
+ */
+async function showObject(entry) {
+    const mine = generation;
     const [columns, indexes] = await readDetails(entry);
-    if (chosen !== entry) {
+    if (mine !== generation) {
         return;
     }
     const own = entries.filter((other) => other.sql && other.tbl_name.toLowerCase() === entry.name.toLowerCase());
     const triggers = own.filter((other) => other.type === 'trigger');
-    const query = new CustomEvent('query', {detail: `SELECT * FROM ${quoteName(entry.name)} LIMIT 100;`});
-    const rows = element('span', {class: 'muted'});
+    const query = new CustomEvent('query', {detail: entry.name});
+    const isSame = byId('object').dataset.name === entry.name;
+    const rows = element('span', {id: 'object-rows', class: 'muted'}, isSame && byId('object-rows').textContent);
     const header = element('header', {},
         element('div', {class: 'object-name'}, element('h2', {class: 'text'}, entry.name), tag(entry.type), rows),
         button(`Query ${entry.type}`, () => byId('schema').dispatchEvent(query), {class: 'primary'}));
-    byId('object').replaceChildren(...[
+    byId('object').dataset.name = entry.name;
+    update(byId('object'),
         element('section', {class: 'card'}, header, columns),
         indexes,
         triggers.length > 0 && card('Triggers', ...triggers.map(definition)),
-        card('Definition', definition(entry), ...own.filter((other) => other.type === 'index').map(definition)),
-    ].filter(Boolean));
+        card('Definition', definition(entry), ...own.filter((other) => other.type === 'index').map(definition)));
     const n = entry.type === 'table' ? await countRows(entry.name) : null;
-    update(rows, n !== null && plural(n, 'row'));
+    if (mine !== generation) {
+        return;
+    }
+    update(byId('object-rows'), n !== null && plural(n, 'row'));
+    if (n !== null) {
+        showListedCount(entry.name, n);
+    }
 }
 
 /** @returns {void} */
@@ -151,50 +177,101 @@ function filterList() {
  * @returns {HTMLElement} Its item in the list.
  */
 function listItem(entry) {
-    const item = button(element('span', {class: 'clip'}, entry.name), () => choose(entry));
-    item.append(entry.type === 'view' ? tag('view') : element('span', {class: 'rows', title: 'Rows'}));
-    return element('li', {'data-name': entry.name}, item);
+    const item = button(element('span', {class: 'clip'}, entry.name), () => {
+        chosen = entry.name;
+        showSchema();
+    });
+    item.append(entry.type === 'view' ? tag('view')
+        : element('span', {class: 'rows', title: 'Rows'}, listedCounts.get(entry.name)));
+    return element('li', {'data-name': entry.name, 'data-key': `${entry.type} ${entry.name}`}, item);
 }
 
-/** @returns {Promise<void>} Settles when the tables in the list have their counts, or the list has been replaced. */
-async function showCounts() {
-    const places = new Map([...document.querySelectorAll('.objects .rows')]
-        .map((place) => [place.closest('li').dataset.name, place]));
-    for await (const [name, n] of countBounded([...places.keys()])) {
-        if (!places.get(name).isConnected || byId('view-schema').hidden) {
+/**
+ * @param {string[]} names Tables in the list.
+ * @returns {Promise<void>} Settles when they have their counts, or another round has begun.
+ */
+async function showCounts(names) {
+    const mine = generation;
+    for await (const [name, n] of countBounded(names)) {
+        if (mine !== generation || byId('view-schema').hidden) {
             return;
         }
-        update(places.get(name), n > COUNT_BOUND ? `${count(COUNT_BOUND)}+` : count(n));
+        showListedCount(name, n);
     }
 }
 
-/** @returns {Promise<void>} Settles when the present schema is shown. */
-export async function showSchema() {
-    let shadows; // in which virtual tables keep their data
-    try {
-        [entries, shadows] = await readLocally(`SELECT type, name, tbl_name, sql FROM sqlite_schema
-            WHERE name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type, name COLLATE NOCASE`, 'PRAGMA main.table_list');
-        shadows = new Set(shadows.filter((row) => row.type === 'shadow').map((row) => row.name));
-    } catch (error) {
-        byId('schema').hidden = true;
-        byId('schema-message').replaceChildren(failureNotice('The schema cannot be shown', error, showSchema));
-        return;
+/**
+ * @param {Entry[]} objects The tables and views.
+ * @param {Set<string>} shadows The names of the tables in which virtual tables keep their data.
+ * @returns {Promise<void>} Settles when they are listed, and the chosen one is shown.
+ */
+async function showObjects(objects, shadows) {
+    const own = objects.filter((entry) => !shadows.has(entry.name));
+    const shown = objects.find((entry) => entry.name === chosen) || own[0];
+    chosen = shown.name;
+    updateRows(byId('objects'), own.map(listItem));
+    updateRows(byId('shadow-objects'), objects.filter((entry) => shadows.has(entry.name)).map(listItem));
+    for (const item of listItems()) {
+        item.firstChild.setAttribute('aria-current', String(item.dataset.name === chosen));
     }
+    filterList();
+    const others = objects.filter((entry) => entry.type === 'table' && entry !== shown);
+    await Promise.all([showObject(shown), showCounts(others.map((entry) => entry.name))]);
+}
+
+/** @returns {Promise<?ApiError>} Settles when the present schema is shown, or else why it cannot be. */
+async function readSchema() {
+    const mine = generation;
+    const outcome = await readLocally(`SELECT type, name, tbl_name, sql FROM sqlite_schema
+        WHERE name NOT LIKE 'sqlite\\_%' ESCAPE '\\' ORDER BY type, name COLLATE NOCASE`, 'PRAGMA main.table_list')
+        .catch((error) => error);
+    if (mine !== generation) {
+        return null;
+    }
+    if (outcome instanceof Error) {
+        byId('schema').hidden = true;
+        update(byId('schema-message'), failureNotice('The schema cannot be shown', outcome, showSchema));
+        return outcome;
+    }
+    [entries] = outcome;
+    const shadows = new Set(outcome[1].filter((row) => row.type === 'shadow').map((row) => row.name));
     const objects = entries.filter((entry) => entry.type === 'table' || entry.type === 'view');
     byId('schema').hidden = objects.length === 0;
     if (objects.length === 0) {
-        byId('schema-message').replaceChildren(element('div', {class: 'card empty'},
+        update(byId('schema-message'), element('div', {class: 'card empty'},
             element('strong', {}, 'No tables yet'),
             'Create one in the ', element('a', {href: '#/sql'}, 'SQL editor'), '.'));
+        return null;
+    }
+    update(byId('schema-message'));
+    await showObjects(objects, shadows);
+    return null;
+}
+
+/** @returns {Promise<void>} Settles after one round, which schedules the next. */
+async function poll() {
+    if (byId('view-schema').hidden) {
         return;
     }
-    byId('schema-message').replaceChildren();
-    byId('objects').replaceChildren(...objects.filter((entry) => !shadows.has(entry.name)).map(listItem));
-    byId('shadow-objects').replaceChildren(...objects.filter((entry) => shadows.has(entry.name)).map(listItem));
-    filterList();
-    const first = objects.find((entry) => chosen && entry.name === chosen.name) ||
-        objects.find((entry) => !shadows.has(entry.name));
-    await Promise.all([choose(first), showCounts()]);
+    const mine = generation;
+    const started = performance.now();
+    const applied = latest.report && !latest.error ? latest.report.status.index : null;
+    if ((applied === null || applied !== appliedAtRead) && !document.hidden) {
+        const error = await readSchema();
+        if (mine !== generation || (error && error.kind === 'denied')) {
+            return; // asking again could prompt for a login again
+        }
+        appliedAtRead = error ? null : applied;
+    }
+    timer = setTimeout(poll, Math.max(INTERVAL_MS, 10 * (performance.now() - started)));
+}
+
+/** @returns {void} */
+export function showSchema() {
+    generation += 1;
+    appliedAtRead = null;
+    clearTimeout(timer);
+    poll();
 }
 
 byId('schema-filter').addEventListener('input', filterList);

@@ -68,6 +68,30 @@ function isComplete(words) {
 }
 
 /**
+ * @param {string} sql A statement, as splitStatements gives it.
+ * @returns {boolean} Whether its first word shows that it writes nothing.
+ */
+export function isQuery(sql) {
+    return /^(SELECT|VALUES|EXPLAIN)\b/i.test(sql);
+}
+
+/**
+ * @param {string} sql A statement, as splitStatements gives it.
+ * @returns {{verb: string, name: string}} What it does to a transaction: BEGIN, COMMIT, ROLLBACK, SAVEPOINT, RELEASE,
+ *     ROLLBACK TO, or else an empty verb. The name is that of the savepoint, in capitals.
+ */
+export function transactionControl(sql) {
+    if (!/^(BEGIN|COMMIT|END|ROLLBACK|SAVEPOINT|RELEASE)\b/i.test(sql)) {
+        return {verb: '', name: ''};
+    }
+    const words = [...tokens(sql)].filter(({kind}) => kind !== 'space' && kind !== 'comment')
+        .map(({text}) => text.toUpperCase());
+    const verb = words[0] === 'END' ? 'COMMIT' : words[0];
+    const name = words[words.length - 1].replace(/^["'`[]|["'`\]]$/g, '');
+    return {verb: verb === 'ROLLBACK' && words.includes('TO') ? 'ROLLBACK TO' : verb, name};
+}
+
+/**
  * @param {string} name The name of a table or a column.
  * @returns {string} The name as an identifier.
  */

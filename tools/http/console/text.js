@@ -6,7 +6,7 @@ const COLORED_KINDS = ['keyword', 'string', 'number', 'comment'];
 
 // Beyond these lengths, the browser would take too long to lay the text out.
 const MAX_COLORED = 20000;
-const MAX_SHOWN = 100000;
+export const MAX_SHOWN = 100000;
 
 /**
  * @param {string} sql Any text.
