@@ -1,12 +1,27 @@
 """The log has the statements whose changes were committed, and not those that failed or were rolled back."""
 import pytest
 
-import static_sqlite
-from cluster import SqlError
+from cluster import LIB, SqlError
 
 LAST = "SELECT statements FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1"
 FAILED = "/* the statement above failed */"
 ONE, TWO, THREE = ("INSERT INTO t VALUES(%d)" % n for n in (1, 2, 3))
+
+# A pointer that is taken before dust is loaded is not redirected, so its calls are like those in a static SQLite.
+TAKE_POINTER = """
+    import ctypes
+    sys.api = ctypes.CDLL("libsqlite3.so.0")
+    sys.step = sys.api.sqlite3_step
+"""
+STEP_DIRECTLY = """
+    import ctypes
+    db, stmt = ctypes.c_void_p.from_address(id(conn) + object.__basicsize__), ctypes.c_void_p()
+    for sql in arg:
+        assert sys.api.sqlite3_prepare_v2(db, sql.encode(), -1, ctypes.byref(stmt), None) == 0
+        while sys.step(stmt) == 100:
+            pass
+        sys.api.sqlite3_finalize(stmt)
+"""
 
 
 @pytest.fixture
@@ -43,17 +58,18 @@ def test_rollback_to_takes_statements_out(m):
     assert recorded(m, "BEGIN", "DELETE FROM t", "!ROLLBACK TO a", "COMMIT") == ["DELETE FROM t"]
 
 
-def test_a_static_sqlite_loses_only_writes_that_changed_no_row(box, m):
-    """dust does not see its errors."""
-    static = box.worker("static", python=static_sqlite.python("current"))
-    static.open(m.path)
-    static.sql("PRAGMA dust_admin = 1")
-    view = "INSERT INTO v VALUES(7)"
-    static.sql("CREATE VIEW v AS SELECT a FROM t")
-    static.sql("CREATE TRIGGER r INSTEAD OF INSERT ON v BEGIN INSERT INTO t VALUES(new.a); END")
-    assert recorded(static, "BEGIN", view, ONE + " RETURNING a", "!" + ONE, "DELETE FROM t WHERE 0",
-                    "COMMIT") == [view, ONE + " RETURNING a"]
+def test_where_errors_are_not_seen_only_writes_that_changed_no_row_are_left_out(box, m):
+    m.sql("CREATE VIEW v AS SELECT a FROM t")
+    m.sql("CREATE TRIGGER r INSTEAD OF INSERT ON v BEGIN INSERT INTO t VALUES(new.a); END")
+    program = box.worker("program", load=False)
+    program.py(TAKE_POINTER)
+    program.call("load", lib=LIB, conn="loader")
+    program.open(m.path)
+    kept = ["INSERT INTO v VALUES(7)", ONE + " RETURNING a"]
+    program.py(STEP_DIRECTLY, ["BEGIN", *kept, ONE, "DELETE FROM t WHERE 0", "COMMIT"])
+    assert recorded(m) == kept
 
     # After another connection's change of the schema, SQLite runs the statement again without the hook.
     m.sql("CREATE TABLE u(a)")
-    assert recorded(static, "BEGIN IMMEDIATE", TWO, THREE, "COMMIT") == [TWO, THREE]
+    program.py(STEP_DIRECTLY, ["BEGIN IMMEDIATE", TWO, THREE, "COMMIT"])
+    assert recorded(m) == [TWO, THREE]
