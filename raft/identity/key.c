@@ -11,6 +11,7 @@
 #include "raft/util/smallfile.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
+#include "vfs/util/text_check.h"
 #include "vfs/util/typed.h"
 
 #define PREFIX "dust-key-1:"
@@ -18,7 +19,8 @@
 #define LINE_LEN (PREFIX_LEN + 2 * KEY_BYTES)
 #define FILE_MAX 4096
 
-#define COMMENT "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n"
+#define COMMENT                                                                                                        \
+    "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n"
 /* In lower case, as key_text_clean leaves it. */
 #define LOCAL_COMMENT "# dust: a local key, for loopback addresses only\n"
 
@@ -50,7 +52,8 @@ static bool parse_line(const char *line, size_t n, uint8_t secret[KEY_BYTES])
     size_t got;
 
     return n == LINE_LEN && memcmp(line, PREFIX, PREFIX_LEN) == 0 &&
-           sodium_hex2bin(secret, KEY_BYTES, line + PREFIX_LEN, 2 * KEY_BYTES, NULL, &got, NULL) == 0 && got == KEY_BYTES;
+           sodium_hex2bin(secret, KEY_BYTES, line + PREFIX_LEN, 2 * KEY_BYTES, NULL, &got, NULL) == 0 &&
+           got == KEY_BYTES;
 }
 
 static int add(struct keys *k, const uint8_t secret[KEY_BYTES], const char *name, struct err *e)
@@ -74,6 +77,16 @@ static int add(struct keys *k, const uint8_t secret[KEY_BYTES], const char *name
     return DUST_OK;
 }
 
+static int refuse_line(const char *line, size_t n, const char *name, unsigned number, struct err *e)
+{
+    struct text_fault fault;
+
+    if (!text_check(line, n, number, &fault)) {
+        return err_set(e, DUST_MISUSE, "%s", text_fault_describe(&fault, name, (char[TEXT_FAULT_SIZE]){0}));
+    }
+    return err_set(e, DUST_MISUSE, "%s: line %u is not a key (create one with `dust key FILE`)", name, number);
+}
+
 int keys_parse(const char *text, size_t n, const char *name, struct keys *out, struct err *e)
 {
     struct keys k = {.n = 0};
@@ -89,10 +102,7 @@ int keys_parse(const char *text, size_t n, const char *name, struct keys *out, s
             line--;
         }
         if (line != 0 && text[0] != '#') {
-            rv = parse_line(text, line, secret)
-                     ? add(&k, secret, name, e)
-                     : err_set(e, DUST_MISUSE,
-                           "%s: line %u is not a key (create one with `dust key FILE`)", name, number);
+            rv = parse_line(text, line, secret) ? add(&k, secret, name, e) : refuse_line(text, line, name, number, e);
         }
         text += next;
         n -= next;
@@ -135,7 +145,8 @@ static int read_variable(struct keys *out, struct err *e)
     int rv;
 
     if (n == 0 || n > FILE_MAX) {
-        return err_set(e, DUST_MISUSE, "DUST_KEY is %s: set it to what `dust key` prints", n == 0 ? "empty" : "too long");
+        return err_set(
+            e, DUST_MISUSE, "DUST_KEY is %s: set it to what `dust key` prints", n == 0 ? "empty" : "too long");
     }
     memcpy(text, value, n + 1);
     rv = keys_parse(text, key_text_clean(text, n), "DUST_KEY", out, e);
@@ -176,8 +187,7 @@ int keys_read(const char *path, struct keys *out, struct err *e)
     }
     if (stat(path, &st) == 0 && (st.st_mode & (S_IROTH | S_IWOTH | S_IWGRP)) != 0 && !is_on_read_only_mount(path)) {
         return err_set(e, DUST_REFUSED,
-            "keyfile: %s is not private: %s. Run chmod 600 %s, and consider replacing the key",
-            smallfile_shown(path),
+            "keyfile: %s is not private: %s. Run chmod 600 %s, and consider replacing the key", smallfile_shown(path),
             (st.st_mode & S_IROTH) != 0 ? "every user on this machine can read it" : "other users can modify it",
             smallfile_shown(path));
     }

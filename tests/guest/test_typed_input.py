@@ -65,7 +65,7 @@ def save(path, content, mode=0o600):
 
 def test_key_files(box):
     text = "# caf\u00e9\r\n\r\n" + KEY + "\r\n"
-    forms = [text.encode(e) for e in ("utf-8-sig", "utf-16", "utf-16-le", "utf-16-be", "cp1252")]
+    forms = [text.encode(e) for e in ("utf-8-sig", "cp1252")]
     forms += [KEY.encode("utf-8-sig"), KEY.upper().encode(), ("# old\r \t'%s'\t\r" % KEY).encode()]
     clean = fingerprint(box, "clean", save(box.path("clean.key"), KEY.encode() + b"\n"))
     for i, form in enumerate(forms):

@@ -5,17 +5,6 @@ static bool is_continuation(unsigned char byte)
     return (byte & 0xc0) == 0x80;
 }
 
-size_t utf8_valid_size(const void *text, size_t size)
-{
-    const unsigned char *bytes = text;
-    size_t i = 0;
-
-    for (size_t n = 1; i < size && n != 0; i += n) {
-        n = bytes[i] < 0x80 ? 1 : utf8_character_size(bytes + i, size - i);
-    }
-    return i;
-}
-
 bool is_utf8(const void *text, size_t size)
 {
     return utf8_valid_size(text, size) == size;

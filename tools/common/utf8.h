@@ -7,6 +7,7 @@
 #include <stdint.h>
 #include <string.h>
 
+#include "vfs/util/text_check.h"
 #include "vfs/util/utf8_character.h"
 
 #define UTF8_BYTE_ORDER_MARK "\xef\xbb\xbf"
@@ -16,9 +17,6 @@ static inline const char *utf8_after_mark(const char *text)
 {
     return strncmp(text, UTF8_BYTE_ORDER_MARK, 3) == 0 ? text + 3 : text;
 }
-
-/* The offset of the first byte that is not valid, or `size` if there is none. */
-size_t utf8_valid_size(const void *text, size_t size);
 
 bool is_utf8(const void *text, size_t size);
 

@@ -2,6 +2,7 @@
 
 #include <errno.h>
 #include <fcntl.h>
+#include <fnmatch.h>
 #include <sqlite3.h>
 #include <stdio.h>
 #include <stdlib.h>
@@ -11,6 +12,7 @@
 
 #include "raft/util/smallfile.h"
 #include "vfs/util/file_tests.h"
+#include "vfs/util/text_check.h"
 #include "vfs/util/tree.h"
 #include "vfs/util/typed.h"
 
@@ -282,7 +284,11 @@ int config_parse(const char *text, const char *source, struct config *out, struc
         char *line = without_blanks(strsep(&rest, "\n"));
         bool is_comment = line[0] == '\0' || line[0] == '#';
 
-        if (!is_comment && strncmp(line, "--", 2) != 0) {
+        if (strchr(line, '\r') != NULL) {
+            rv = err_set(e, DUST_MISUSE,
+                "%s, line %u, has a carriage return without a line feed. End each line with LF or CRLF", source,
+                out->n + 1);
+        } else if (!is_comment && strncmp(line, "--", 2) != 0) {
             rv = err_set(e, DUST_MISUSE,
                 "%s, line %u, is no flag. Write one flag on each line, as in `--data /srv/app`", source, out->n + 1);
         } else if (!(is_comment ? config_add(out, NULL, line) : add_flag(out, line))) {
@@ -301,10 +307,92 @@ int config_parse(const char *text, const char *source, struct config *out, struc
     return rv;
 }
 
+/* ---- its encoding ----
+ *
+ * A flag has to be UTF-8. But a file's name need not be, so other bytes are right if a file has exactly them in its name. */
+
+/* Is the byte at `offset` in an absolute path that exists, as far as the end of that byte's own name? The path may be a
+ * part of a list, a URL or a command. */
+static bool is_in_existing_path(const char *value, size_t offset)
+{
+    size_t name_end = offset + strcspn(value + offset, "/");
+    char path[PATH_MAX];
+
+    for (size_t start = 0; start < offset; start++) {
+        for (size_t end = offset + 1; value[start] == '/' && end <= name_end; end++) {
+            if (strchr("/:?;\"'" BLANKS, value[end]) == NULL) {
+                continue;
+            }
+            snprintf(path, sizeof path, "%.*s", (int)(end - start), value + start);
+            if (access(path, F_OK) == 0 || errno == EACCES) {
+                return true;
+            }
+        }
+    }
+    return false;
+}
+
+static enum tree_step stop_at_match(void *pattern, const char *path, enum tree_kind kind)
+{
+    if (fnmatch(pattern, strrchr(path, '/') + 1, 0) == 0) {
+        return TREE_STOP;
+    }
+    return kind == TREE_DIRECTORY ? TREE_ENTER : TREE_NEXT;
+}
+
+/* Is the byte at `offset` in a name or pattern that some file below --data or --files has? */
+static bool is_in_replicated_name(const struct config *c, const char *value, size_t offset)
+{
+    size_t size = strlen(value);
+    const char *start = typed_trim(value, &size), *end = start + size;
+    const char *before = memrchr(value, '/', offset), *after = strchr(value + offset, '/');
+    char pattern[PATH_MAX], directory[PATH_SIZE];
+
+    start = before != NULL ? before + 1 : start;
+    end = after != NULL ? after : end;
+    snprintf(pattern, sizeof pattern, "%.*s", (int)(end - start), start);
+    for (const struct config_line *line = c->lines; line < c->lines + c->n; line++) {
+        if ((has_name(line, "--data") || has_name(line, "--files")) && line->value != NULL &&
+            typed_path(line->value, strlen(line->value), directory) &&
+            tree_walk(directory, UINT_MAX, stop_at_match, pattern)) {
+            return true;
+        }
+    }
+    return false;
+}
+
+static int refuse_text(const struct text_fault *fault, const char *path, struct err *e)
+{
+    return err_set(e, DUST_MISUSE, "%s", text_fault_describe(fault, path, (char[TEXT_FAULT_SIZE]){0}));
+}
+
+/* Comments are not checked, since they are not used. */
+static int check_encoding(const struct config *c, const char *path, struct err *e)
+{
+    struct text_fault fault;
+
+    for (unsigned i = 0; i < c->n; i++) {
+        const struct config_line *line = &c->lines[i];
+        const char *value = line->name != NULL && line->value != NULL ? line->value : "";
+        bool is_pattern = has_name(line, "--files-exclude") || has_name(line, "--may-differ") || has_name(line, "--db");
+
+        for (size_t at = 0; !text_check(value + at, strlen(value + at), i + 1, &fault); at++) {
+            at += fault.offset;
+            if (!is_in_existing_path(value, at) && !(is_pattern && is_in_replicated_name(c, value, at))) {
+                return refuse_text(&fault, path, e);
+            }
+        }
+    }
+    return DUST_OK;
+}
+
+/* ---- loading it ---- */
+
 /* Reads the file's text, unless another user could have written it. Whoever can write it can have dust run a command,
  * through --health. */
 static int read_trusted(int fd, const char *path, char text[CONFIG_BYTES_MAX + 1], struct err *e)
 {
+    struct text_fault fault;
     struct stat st;
     ssize_t size;
 
@@ -322,7 +410,12 @@ static int read_trusted(int fd, const char *path, char text[CONFIG_BYTES_MAX + 1
         return err_sys(e, errno, "cannot read %s", path);
     }
     text[size] = '\0';
-    return strlen(text) == (size_t)size ? DUST_OK : err_set(e, DUST_MISUSE, "%s is not text. Save it as UTF-8", path);
+
+    /* With a NUL it is no text at all. Other bytes are judged when the comments and the paths are known. */
+    if (strlen(text) != (size_t)size && !text_check(text, (size_t)size, 1, &fault)) {
+        return refuse_text(&fault, path, e);
+    }
+    return DUST_OK;
 }
 
 int config_load(const char *path, struct config *out, struct err *e)
@@ -337,5 +430,14 @@ int config_load(const char *path, struct config *out, struct err *e)
     }
     rv = read_trusted(fd, path, text, e);
     close(fd);
-    return rv == DUST_OK ? config_parse(text, path, out, e) : rv;
+    if (rv == DUST_OK) {
+        rv = config_parse(text, path, out, e);
+    }
+    if (rv == DUST_OK) {
+        rv = check_encoding(out, path, e);
+    }
+    if (rv != DUST_OK) {
+        config_free(out);
+    }
+    return rv;
 }

@@ -33,7 +33,8 @@ bool config_find(const char *name, char out[PATH_MAX]);
 /* The names in the first of those directories that has any, with ", " between them. Returns their number. */
 unsigned config_list(char out[PATH_MAX]);
 
-/* It refuses a file that a user other than root and this one could have written. After a failure, *out is empty. */
+/* It refuses a file that a user other than root and this one could have written, and a value that is not UTF-8 unless it
+ * names a file that exists. After a failure, *out is empty. */
 int config_load(const char *path, struct config *out, struct err *e);
 int config_parse(const char *text, const char *source, struct config *out, struct err *e);
 void config_free(struct config *c);

@@ -12,6 +12,7 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "vfs/util/text_check.h"
 #include "vfs/util/typed.h"
 
 #define SPACE " \t\r\n"
@@ -195,30 +196,47 @@ static bool read_line(struct aws_config *c, struct reader *r, char *line)
     return add_entry(c, r->kind, r->section, line, value);
 }
 
+/* Refuses a line that is not UTF-8. A comment may be in another encoding, since it is not used. */
+static int check_line(const char *line, size_t size, const char *path, size_t number, struct err *e)
+{
+    char first = line[strspn(line, " \t" BYTE_ORDER_MARK)];
+    bool is_comment = (first == '#' || first == ';') && strlen(line) == size;
+    struct text_fault fault;
+
+    if (is_comment || text_check(line, size, number, &fault)) {
+        return DUST_OK;
+    }
+    return err_set(e, DUST_MISUSE, "%s", text_fault_describe(&fault, path, (char[TEXT_FAULT_SIZE]){0}));
+}
+
 /* Adds the entries of the file that `variable` names, or else of the file `usual`, and leaves its name in `path`.
- * Returns false only if memory runs out. */
-static bool read_file(struct aws_config *c, const char *variable, const char *usual, char path[PATH_MAX])
+ * It fails only if the file is not UTF-8, or memory runs out. */
+static int read_file(struct aws_config *c, const char *variable, const char *usual, char path[PATH_MAX], struct err *e)
 {
     const char *named = aws_variable(c, variable);
     FILE *file = fopen(aws_path(c, named != NULL ? named : usual, path), "re");
     struct reader r = {.group_indent = 0};
     char *line = NULL;
     size_t room = 0;
-    bool ok = true;
+    ssize_t size;
+    int rv = DUST_OK;
 
     /* The credentials may come from elsewhere, so an unreadable file is only noted for a later error message. */
     if (file == NULL) {
         if (errno != ENOENT && c->unreadable.code == DUST_OK) {
             err_sys(&c->unreadable, errno, "cannot read %.150s", path);
         }
-        return true;
+        return DUST_OK;
     }
-    while (ok && getline(&line, &room, file) >= 0) {
-        ok = read_line(c, &r, line);
+    for (size_t number = 1; rv == DUST_OK && (size = getline(&line, &room, file)) >= 0; number++) {
+        rv = check_line(line, (size_t)size, path, number, e);
+        if (rv == DUST_OK && !read_line(c, &r, line)) {
+            rv = out_of_memory(e);
+        }
     }
     free(line);
     fclose(file);
-    return ok;
+    return rv;
 }
 
 /* Finds the home directory in HOME, or else in the user database. A service that systemd starts as root has no HOME. */
@@ -238,15 +256,23 @@ static void find_home(char home[PATH_MAX])
 int aws_config_read(struct aws_config *c, const struct aws_choice *choice, struct err *e)
 {
     char path[PATH_MAX];
+    int rv;
 
     *c = (struct aws_config){.choice = *choice};
     find_home(c->home);
 
+    rv = read_variables(c) ? DUST_OK : out_of_memory(e);
+
     /* The first match counts, so the credentials file has to be read before the config file. */
-    if (!read_variables(c) || !read_file(c, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", c->credentials_path) ||
-        !read_file(c, "AWS_CONFIG_FILE", "~/.aws/config", path)) {
+    if (rv == DUST_OK) {
+        rv = read_file(c, "AWS_SHARED_CREDENTIALS_FILE", "~/.aws/credentials", c->credentials_path, e);
+    }
+    if (rv == DUST_OK) {
+        rv = read_file(c, "AWS_CONFIG_FILE", "~/.aws/config", path, e);
+    }
+    if (rv != DUST_OK) {
         aws_config_free(c);
-        return out_of_memory(e);
+        return rv;
     }
 
     /* The URL chooses the profile, or else one of two variables does. */

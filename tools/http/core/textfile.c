@@ -8,6 +8,7 @@
 
 #include "tools/common/utf8.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/text_check.h"
 
 #define TEXT_MAX ((size_t)4 << 20)
 
@@ -20,17 +21,23 @@ char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MA
     /* Ask for one byte more than the limit, to notice a file that is too large. */
     size_t n = text != NULL ? fread(text, 1, TEXT_MAX + 1, file) : 0;
     const char *problem = NULL;
+    struct text_fault fault;
 
     if (text == NULL || ferror(file)) {
         problem = strerror(errno);
     } else if (n > TEXT_MAX) {
         problem = "it is larger than 4 MiB";
-    } else if (memchr(text, '\0', n) != NULL) {
-        problem = "it is not UTF-8 text";
     }
     stream_close(file);
     if (text == NULL || problem != NULL) {
         snprintf(error, HTTP_ERROR_MAX, "%s: cannot read %.700s: %s. Check the file", flag, path, problem);
+        free(text);
+        return NULL;
+    }
+
+    /* Other bytes are left to the file's parser, because a PEM file may have anything between its blocks. */
+    if (memchr(text, '\0', n) != NULL && !text_check(text, n, 1, &fault)) {
+        snprintf(error, HTTP_ERROR_MAX, "%s: %s", flag, text_fault_describe(&fault, path, (char[TEXT_FAULT_SIZE]){0}));
         free(text);
         return NULL;
     }

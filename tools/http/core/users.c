@@ -11,6 +11,7 @@
 
 #include "tools/http/core/textfile.h"
 #include "tools/http/util/json_input.h"
+#include "vfs/util/text_check.h"
 
 #define DIGEST_SIZE 32
 #define PROBLEM_MAX 400
@@ -98,6 +99,10 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
         snprintf(problem, PROBLEM_MAX, "an entry needs a \"username\", without a colon or a NUL");
         return false;
     }
+    if (name[0] == ' ' || name[strlen(name) - 1] == ' ') {
+        snprintf(problem, PROBLEM_MAX, "the username \"%.100s\" begins or ends with a space. Remove that", name);
+        return false;
+    }
 
     /* This user stands for every request, with or without a login, so it is not in the list. */
     if (strcmp(name, "*") == 0) {
@@ -148,8 +153,14 @@ static struct users *users_parse(char *text, const char *path, char error[HTTP_E
     char syntax[JSON_PROBLEM_MAX] = "but another value";
     struct json_value *list = NULL;
     struct users *users = NULL;
+    struct text_fault fault;
 
     if (text == NULL) {
+        return NULL;
+    }
+    if (!text_check(text, strlen(text), 1, &fault)) {
+        snprintf(error, HTTP_ERROR_MAX, "--auth: %s", text_fault_describe(&fault, path, (char[TEXT_FAULT_SIZE]){0}));
+        free(text);
         return NULL;
     }
     if (json_input_parse(text, strlen(text), limits, &list, syntax) == JSON_NO_MEMORY) {
