@@ -78,7 +78,7 @@ def test_dump_loads_back_to_the_same_content(box, server, varied, tmp_path):
 
 
 def test_dump_of_some_tables(server, varied, tmp_path):
-    make(tmp_path / "some.db", backup(server, "fmt=sql&tables=TICKET,%20search,missing,x')--").decode())
+    make(tmp_path / "some.db", backup(server, "fmt=sql&tables=TICKET,%20search").decode())
     names = ["ticket", "sqlite_sequence", "search", *(name for name in varied if name.startswith("search_"))]
     some = content(tmp_path / "some.db")
     assert some.pop("sqlite_stat1")[1] == []
@@ -124,3 +124,27 @@ def test_a_follower_has_every_commit_and_needs_noleader_when_alone(servers, tmp_
     assert (refusal.status, refusal.text) == (503, "leader not found\n")
     for params in ["noleader", "noleader&vacuum"]:
         assert len(content_of(c, tmp_path, params)["t"][1]) == 20
+
+
+def test_a_file_has_its_length(server, varied):
+    for params in ["", "fmt=delete", "vacuum"]:
+        response = server.get("/db/backup?" + params)
+        assert int(response.headers["Content-Length"]) == len(response.body)
+
+
+def test_an_unknown_table_is_an_error(server):
+    load_sql(server, "CREATE TABLE t(x)")
+    for tables, named in [("typo", "typo"), ("T,typo", "typo"), (",", ","), ("t,x')--", "x')--")]:
+        response = server.get("/db/backup?fmt=sql&tables=" + tables)
+        assert response.status == 400 and f'no table or view "{named}"' in response.text
+
+
+def test_a_dump_names_a_missing_collation(server, tmp_path):
+    """The table comes after the first batch of the dump."""
+    with connect(tmp_path / "own.db") as db:
+        db.create_collation("german", lambda a, b: (a > b) - (a < b))
+        db.executescript("CREATE TABLE a AS SELECT zeroblob(100000) AS x;"
+                         "CREATE TABLE z(x COLLATE german PRIMARY KEY) WITHOUT ROWID")
+    assert server.post("/db/load", (tmp_path / "own.db").read_bytes()).status == 200
+    response = server.get("/db/backup?fmt=sql")
+    assert response.status == 500 and "table z" in response.text and "german" in response.text

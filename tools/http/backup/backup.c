@@ -82,6 +82,23 @@ static bool ask_if_behind_log(struct http_request *r, char warning[HTTP_ERROR_MA
     return true;
 }
 
+/* Opens the stream of an SQL backup, which takes the session over. Returns false after a reply. */
+static bool open_dump(struct http_request *r, struct session *s, struct stream *out)
+{
+    char cause[HTTP_ERROR_MAX];
+    int rc = backup_sql(r->server, s, param_text(r, "tables"), out, cause);
+
+    if (rc != SQLITE_OK) {
+        reply_error(r,
+            rc == SQLITE_NOTFOUND        ? 400
+            : (rc & 0xff) == SQLITE_BUSY ? 503
+                                         : 500,
+            "cannot make the backup: %s", cause);
+        session_give(s);
+    }
+    return rc == SQLITE_OK;
+}
+
 /* Opens the stream of the backup, in the form that the request asks for. Returns false after a reply. */
 static bool open_backup(struct http_request *r, bool sql, bool wal, struct stream *out)
 {
@@ -98,7 +115,10 @@ static bool open_backup(struct http_request *r, bool sql, bool wal, struct strea
         session_give(s);
         return open_vacuumed(r, level, false, out);
     }
-    rc = sql ? backup_sql(r->server, s, param_text(r, "tables"), out) : backup_file_of_member(r->server, s, wal, out);
+    if (sql) {
+        return open_dump(r, s, out);
+    }
+    rc = backup_file_of_member(r->server, s, wal, out);
     if (rc == SQLITE_OK) {
         return true;
     }
@@ -115,6 +135,7 @@ void backup_get(struct http_request *r)
     const char *format = param_text(r, "fmt");
     bool sql = format != NULL && strcmp(format, "sql") == 0;
     bool rollback_mode = format != NULL && strcmp(format, "delete") == 0;
+    const char *type = sql ? "application/sql" : "application/octet-stream";
     char warning[HTTP_ERROR_MAX] = "";
     struct stream stream;
 
@@ -135,7 +156,11 @@ void backup_get(struct http_request *r)
         reply_error(r, 500, "cannot make the backup: out of memory");
         return;
     }
-    reply_stream(r, 200, sql ? "application/sql" : "application/octet-stream", stream);
+    if (sql || param_flag(r, "compress")) {
+        reply_stream(r, 200, type, stream);
+    } else {
+        reply_sized_stream(r, 200, type, stream, backup_file_size(&stream));
+    }
     if (warning[0] != '\0') {
         reply_header(r, "X-Dust-Warning", warning);
         server_log(r->server, "warning: a backup may lack commits: %s", warning);

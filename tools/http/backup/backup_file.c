@@ -143,3 +143,8 @@ int backup_file_of_copy(struct server *server, const struct spool *copy, bool wa
     p->copy = *copy;
     return SQLITE_OK;
 }
+
+uint64_t backup_file_size(const struct stream *stream)
+{
+    return ((const struct pages *)stream->ctx)->size;
+}

@@ -14,4 +14,7 @@ int backup_file_of_member(struct server *server, struct session *s, bool wal, st
 /* The database that SQLite has written into the spool's file. */
 int backup_file_of_copy(struct server *server, const struct spool *copy, bool wal, struct stream *out);
 
+/* The length of a stream that one of those two has made. */
+uint64_t backup_file_size(const struct stream *stream);
+
 #endif

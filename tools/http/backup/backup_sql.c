@@ -4,6 +4,7 @@
  * One query lists the steps of the dump. Each step is a statement, perhaps followed by the rows of a table. */
 #include "tools/http/backup/backup_sql.h"
 
+#include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
@@ -46,6 +47,11 @@ static const char steps_sql[] = PICKED_SQL
     " UNION ALL SELECT 12, 0, 'COMMIT', NULL, 0"
     ") ORDER BY part, n";
 
+/* The names in the list that are no table or view. A list of only commas and spaces counts as such a name. */
+static const char unknown_sql[] =
+    PICKED_SQL "SELECT name FROM list WHERE name <> '' AND name COLLATE NOCASE NOT IN picked"
+               " UNION ALL SELECT ?1 WHERE ?1 <> '' AND NOT EXISTS (SELECT 1 FROM picked)";
+
 enum { STEP_STATEMENT, STEP_TABLE, STEP_WITH_ROWID };
 
 /* The columns that can be inserted, and a name of the rowid that no column has taken. */
@@ -67,7 +73,19 @@ struct dump {
     sqlite3_str *text;  /* produced, and sent up to `sent` */
     int sent;
     bool ended;
+    char cause[HTTP_ERROR_MAX]; /* of the first failure */
 };
+
+/* Keeps the cause of a failure, which the next call to SQLite would clear, and returns it. */
+static const char *note_cause(struct dump *d, int rc)
+{
+    if (d->cause[0] == '\0') {
+        bool is_sessions = (rc & 0xff) == (sqlite3_errcode(d->db) & 0xff);
+
+        snprintf(d->cause, sizeof d->cause, "%s", is_sessions ? session_error(d->session) : sqlite3_errstr(rc));
+    }
+    return d->cause;
+}
 
 /* Prepares a statement, and binds `parameter` if it has one. A NULL for `sql` counts as a lack of memory. */
 static int prepare_with(struct dump *d, const char *sql, const char *parameter, sqlite3_stmt **out)
@@ -95,6 +113,31 @@ static char *rows_sql(const char *table, const char *columns, const char *rowid)
     return sqlite3_mprintf("SELECT %s%s%s FROM \"%w\" NOT INDEXED", rowid, rowid != NULL ? "," : "", columns, table);
 }
 
+/* Keeps the reason why a table's query cannot be prepared. SQLite names a missing collation of a primary key only the first time,
+ * so this tries each of them. */
+static void note_unreadable(struct dump *d, const char *table)
+{
+    static const char collations_sql[] =
+        "SELECT printf('SELECT ''a'' < ''b'' COLLATE \"%w\"', x.coll)"
+        " FROM pragma_index_list(?1) l, pragma_index_xinfo(l.name) x WHERE l.origin = 'pk'";
+    sqlite3_stmt *collations = NULL;
+    char why[400];
+
+    snprintf(why, sizeof why, "%s", sqlite3_errmsg(d->db));
+    for (int rc = prepare_with(d, collations_sql, table, &collations);
+         rc == SQLITE_OK && sqlite3_step(collations) == SQLITE_ROW;) {
+        rc = sqlite3_exec(d->db, (const char *)sqlite3_column_text(collations, 0), NULL, NULL, NULL);
+        if (rc != SQLITE_OK) {
+            snprintf(why, sizeof why, "%s", sqlite3_errmsg(d->db));
+        }
+    }
+    sqlite3_finalize(collations);
+    snprintf(d->cause, sizeof d->cause,
+        "the table %.200s cannot be read: %s. Leave out fmt=sql, because a file needs none of the application's "
+        "collations or functions",
+        table, why);
+}
+
 /* Prepares the query for a table's rows, and the beginning of the INSERT that each of them gets. */
 static int begin_rows(struct dump *d, const char *table, bool with_rowid)
 {
@@ -115,6 +158,11 @@ static int begin_rows(struct dump *d, const char *table, bool with_rowid)
         d->is_sequence = strcmp(table, "sqlite_sequence") == 0;
         rc = d->insert != NULL ? prepare_with(d, sql, d->tables, &d->rows) : SQLITE_NOMEM;
         sqlite3_free(sql);
+    }
+    if ((rc & 0xff) == SQLITE_ERROR) {
+        note_unreadable(d, table);
+    } else if (rc != SQLITE_OK) {
+        note_cause(d, rc);
     }
     sqlite3_finalize(info);
     return rc;
@@ -188,7 +236,7 @@ static ssize_t dump_read(void *ctx, char *out, size_t max)
     size_t n = (size_t)(sqlite3_str_length(d->text) - d->sent);
 
     if (rc != SQLITE_OK) {
-        server_log(d->server, "a SQL backup was cut short: %s", sqlite3_errstr(rc));
+        server_log(d->server, "a SQL backup was cut short: %s", note_cause(d, rc));
         return STREAM_FAILED;
     }
     if (n == 0) {
@@ -219,13 +267,54 @@ static void dump_done(void *ctx)
     session_give(s);
 }
 
+/* Refuses a list with an unknown name, because the dump would lack what was meant. */
+static int check_names(struct dump *d)
+{
+    sqlite3_stmt *unknown = NULL;
+    int rc = prepare_with(d, unknown_sql, d->tables, &unknown);
+
+    if (rc == SQLITE_OK) {
+        rc = sqlite3_step(unknown);
+    }
+    if (rc == SQLITE_ROW) {
+        snprintf(d->cause, sizeof d->cause,
+            "there is no table or view \"%.200s\" to dump. Check the parameter `tables`",
+            (const char *)sqlite3_column_text(unknown, 0));
+        rc = SQLITE_NOTFOUND;
+    } else if (rc != SQLITE_DONE) {
+        note_cause(d, rc);
+    }
+    sqlite3_finalize(unknown);
+    return rc == SQLITE_DONE ? SQLITE_OK : rc;
+}
+
+/* Goes through the steps once without their rows, so that a table that cannot be read is named in the reply. */
+static int check_tables(struct dump *d)
+{
+    int rc = SQLITE_OK;
+
+    while (rc == SQLITE_OK && !d->ended) {
+        sqlite3_finalize(d->rows);
+        d->rows = NULL;
+        sqlite3_str_reset(d->text);
+        rc = next_step(d);
+    }
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    d->ended = false;
+    return sqlite3_reset(d->steps);
+}
+
 /* Makes a stream that gives the database, or some of its tables, as SQL text. */
-int backup_sql(struct server *server, struct session *s, const char *tables, struct stream *out)
+int backup_sql(
+    struct server *server, struct session *s, const char *tables, struct stream *out, char cause[HTTP_ERROR_MAX])
 {
     struct dump *d = malloc(sizeof *d);
     int rc;
 
     if (d == NULL) {
+        snprintf(cause, HTTP_ERROR_MAX, "out of memory");
         return SQLITE_NOMEM;
     }
     *d = (struct dump){.server = server, .session = s, .db = session_db(s), .text = sqlite3_str_new(NULL)};
@@ -235,10 +324,17 @@ int backup_sql(struct server *server, struct session *s, const char *tables, str
         rc = prepare_with(d, steps_sql, d->tables, &d->steps);
     }
     if (rc == SQLITE_OK) {
+        rc = check_names(d);
+    }
+    if (rc == SQLITE_OK) {
+        rc = check_tables(d);
+    }
+    if (rc == SQLITE_OK) {
         /* The first batch is made before the reply, so that an early failure still gets a status. */
         rc = produce(d);
     }
     if (rc != SQLITE_OK) {
+        snprintf(cause, HTTP_ERROR_MAX, "%s", note_cause(d, rc));
         dump_free(d);
         return rc;
     }

@@ -6,7 +6,9 @@
 #include "tools/http/sql/session.h"
 
 /* Dumps the version that the session's open read transaction sees. `tables` is a list of names with commas between
- * them; NULL or "" means all. Returns a SQLite result code. On success the stream owns the session. */
-int backup_sql(struct server *server, struct session *s, const char *tables, struct stream *out);
+ * them; NULL or "" means all. Returns a SQLite result code. On success the stream owns the session.
+ * After a failure, `cause` says why. SQLITE_NOTFOUND: the list has a name that is no table or view. */
+int backup_sql(
+    struct server *server, struct session *s, const char *tables, struct stream *out, char cause[HTTP_ERROR_MAX]);
 
 #endif

@@ -3,14 +3,17 @@
 #include <errno.h>
 #include <json-c/json.h>
 #include <microhttpd.h>
+#include <poll.h>
 #include <stdarg.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
 #include "tools/http/core/params.h"
+#include "vfs/util/disk_room.h"
 
 #define STREAM_BLOCK ((size_t)64 << 10)
+#define STORED_UNCHECKED ((uint64_t)1 << 20)
 
 /* Makes `response` the request's reply, in place of any earlier one. It is NULL if memory has run out. */
 static void set(struct http_request *r, unsigned status, const char *type, struct MHD_Response *response)
@@ -154,18 +157,74 @@ static void end_stream(void *ctx)
     free(s);
 }
 
-void reply_stream(struct http_request *r, unsigned status, const char *type, struct stream stream)
+/* Returns why a body cannot be stored any further, or NULL. It must not fill the disk that the member's log is on. */
+static const char *reason_to_stop(const struct http_request *r, const struct spool *body)
+{
+    struct pollfd client = {.fd = r->socket, .events = POLLRDHUP};
+    struct statvfs disk;
+
+    if (body->size < STORED_UNCHECKED) {
+        return NULL;
+    }
+    if (atomic_load(&r->server->stopping) || poll(&client, 1, 0) > 0) {
+        return "the server is stopping, or the client has gone";
+    }
+    if (fstatvfs(body->fd, &disk) == 0 && disk_room_bytes(&disk) < body->size) {
+        return "it would take more than half of the free space in the member's state directory";
+    }
+    return NULL;
+}
+
+/* Stores the whole body, so that it can be sent with its length. */
+static void reply_stored(struct http_request *r, unsigned status, const char *type, struct stream stream)
+{
+    const char *problem = NULL;
+    char block[STREAM_BLOCK / 4];
+    struct spool body;
+    ssize_t n;
+
+    spool_init(&body, r->server->dir);
+    while (problem == NULL && body.error == 0 && (n = stream.read(stream.ctx, block, sizeof block)) != STREAM_END) {
+        if (n == STREAM_FAILED) {
+            problem = "its data cannot be read. The server's log may say why";
+        } else {
+            spool_add(&body, block, (size_t)n);
+            problem = reason_to_stop(r, &body);
+        }
+    }
+    stream.done(stream.ctx);
+    if (problem == NULL) {
+        reply_spool(r, status, type, &body);
+        return;
+    }
+    spool_free(&body);
+    reply_error(r, MHD_HTTP_INTERNAL_SERVER_ERROR,
+        "cannot store the response, as HTTP/1.0 requires: %s. In HTTP/1.1 it is streamed; nginx needs "
+        "`proxy_http_version 1.1` for that",
+        problem);
+}
+
+void reply_sized_stream(struct http_request *r, unsigned status, const char *type, struct stream stream, uint64_t size)
 {
     struct stream *copy = malloc(sizeof *copy);
     struct MHD_Response *response = NULL;
 
     if (copy != NULL) {
         *copy = stream;
-        response = MHD_create_response_from_callback(MHD_SIZE_UNKNOWN, STREAM_BLOCK, read_stream, copy, end_stream);
+        response = MHD_create_response_from_callback(size, STREAM_BLOCK, read_stream, copy, end_stream);
     }
     if (response == NULL) {
         stream.done(stream.ctx);
         free(copy);
     }
     set(r, status, type, response);
+}
+
+void reply_stream(struct http_request *r, unsigned status, const char *type, struct stream stream)
+{
+    if (r->is_http_1_0 && !r->is_for_events) {
+        reply_stored(r, status, type, stream);
+    } else {
+        reply_sized_stream(r, status, type, stream, MHD_SIZE_UNKNOWN);
+    }
 }

@@ -38,7 +38,8 @@ void reply_json(struct http_request *r, unsigned status, struct json_object *val
 /* Sends the spool's bytes and frees it. If the spool has failed, the reply is an error that says why. */
 void reply_spool(struct http_request *r, unsigned status, const char *type, struct spool *spool);
 
-/* A body of unknown length, which is produced as fast as the client takes it.
+/* A body that is produced as fast as the client takes it. The client can always tell whether it is whole, from its length
+ * or its last chunk. HTTP/1.0 has no chunks, so there a body of unknown length is stored first. Events have no end, and are not.
  *
  * `read` runs on the connection's thread. It returns the number of bytes, from 1 to `max`, or one of the two values
  * below. `done` is called exactly once, also if the client goes away or the reply cannot be made. Neither may use the
@@ -51,6 +52,9 @@ struct stream {
     void *ctx;
 };
 void reply_stream(struct http_request *r, unsigned status, const char *type, struct stream stream);
+
+/* The same for a body of exactly `size` bytes. */
+void reply_sized_stream(struct http_request *r, unsigned status, const char *type, struct stream stream, uint64_t size);
 
 /* Adds a header to the reply that was just made. */
 void reply_header(struct http_request *r, const char *name, const char *value);

@@ -28,6 +28,7 @@ struct http_request {
     char database[DATABASE_NAME_MAX + 1]; /* the name before the route in the path, or "" */
     struct http_database *served;         /* that database while the handler runs; otherwise the first one */
     uint64_t started_us;                  /* by clock_us(), when the body was complete */
+    bool is_http_1_0;                     /* so its reply cannot come in chunks */
     bool is_for_events;                   /* its route answers with server-sent events */
 
     /* Set by reply.h. */
