@@ -19,9 +19,11 @@
 #include "tools/dust/member_options.h"
 #include "tools/dust/output.h"
 #include "tools/dust/own_stack.h"
+#include "tools/dust/pipes.h"
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "tools/dust/temporary.h"
+#include "tools/dust/unfinished.h"
 #include "tools/pause/lost_state.h"
 #include "tools/pause/paused_commands.h"
 #include "tools/run/address.h"
@@ -93,6 +95,42 @@ static int read_request(struct request *r, int argc, char **argv)
     return rv == EXIT_OK ? member_options_finish(r) : rv;
 }
 
+/* Replaces the arguments that name a stream or a new copy by the paths to work on. A restore does the latter itself. */
+static int prepare_paths(struct request *r)
+{
+    int rv = pipes_begin(r);
+
+    if (rv == EXIT_OK) {
+        rv = destinations_secure(r);
+    }
+    if (rv == EXIT_OK && command_is_among(r->command, "backup recover") && destination_argument(r) != NULL &&
+        !pipes_have_output()) {
+        rv = unfinished_begin(destination_argument(r));
+    }
+    return rv;
+}
+
+static int finish_paths(int status)
+{
+    return pipes_end(unfinished_publish(status));
+}
+
+static int prepare_process(struct request *r)
+{
+    if (command_runs_program(r->command)) {
+        complain_with_times();
+    }
+    if (!command_runs_program(r->command) && !stop_init(manner_of_stopping(r))) {
+        return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
+    }
+    dust_opener = command_runs_program(r->command) ? OPENER_RUN : OPENER_COMMAND;
+    if (command_is_among(r->command, READING_COMMANDS) ||
+        (r->command->id == COMMAND_UNDO && flags_given(r, "--apply") == NULL)) {
+        connect_only_to_read();
+    }
+    return command_is_among(r->command, ARCHIVE_READERS) ? archive_source_choose(r) : EXIT_OK;
+}
+
 static int run_command(int argc, char **argv)
 {
     struct request r = {.timeout_ms = 30000};
@@ -146,26 +184,16 @@ static int run_command(int argc, char **argv)
         return run_address(&r);
     }
     temporary_choose(&r); /* first, because SQLite reads its variable only once */
-    rv = destinations_secure(&r);
+    rv = prepare_paths(&r);
     rv = rv == EXIT_OK ? paused_commands_look(&r) : rv;
     if (rv != COMMAND_GOES_ON) {
-        return rv;
+        return finish_paths(rv);
     }
-    if (command_runs_program(r.command)) {
-        complain_with_times();
+    rv = prepare_process(&r);
+    if (rv != EXIT_OK) {
+        return finish_paths(rv);
     }
-    if (!command_runs_program(r.command) && !stop_init(manner_of_stopping(&r))) {
-        return complain(EXIT_FAILED, "cannot start a thread: out of memory, processes or file descriptors");
-    }
-    dust_opener = command_runs_program(r.command) ? OPENER_RUN : OPENER_COMMAND;
-    if (command_is_among(r.command, READING_COMMANDS) ||
-        (r.command->id == COMMAND_UNDO && flags_given(&r, "--apply") == NULL)) {
-        connect_only_to_read();
-    }
-    if (command_is_among(r.command, ARCHIVE_READERS) && (rv = archive_source_choose(&r)) != EXIT_OK) {
-        return rv;
-    }
-    rv = runs[r.command->id](&r);
+    rv = finish_paths(runs[r.command->id](&r));
     if (r.json && !r.follow) {
         print_json_end();
     }

@@ -16,6 +16,7 @@ dustvfs_sources = files(
   'util/open_sign.c',
   'util/own_fds.c',
   'util/ownership.c',
+  'util/partial.c',
   'util/path.c',
   'util/patterns.c',
   'util/place.c',

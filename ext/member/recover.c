@@ -6,7 +6,8 @@
  *     4. the other voters in it are called: if they and this one would be a majority, the cluster is not lost
  *     5. the copy is checkpointed, its marks are taken off, its folder is removed: dest is an ordinary database
  *
- * A crash in the middle leaves files of dest's name behind, which the next try names; src is as it was at any time. */
+ * All that happens under another name (vfs/util/partial.h), so a crash leaves nothing in the way of the next try. src is as it
+ * was at any time. */
 #include "ext/member/recover.h"
 
 #include <arpa/inet.h>
@@ -37,6 +38,7 @@
 #include "vfs/util/file_tests.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/own_fds.h"
+#include "vfs/util/partial.h"
 #include "vfs/util/placeholder.h"
 
 #define CHUNK 65536
@@ -346,7 +348,8 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         (void)label_load(data_dir(dir, PATH_SIZE + 16, r->src), &label, NULL);
         label.id = r->listing->id;
     }
-    rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->forgives_log, &r->found, e);
+    rv = salvage_database(
+        r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->forgives_log, &r->found, e);
     if (rv == DUST_OK && r->found.has_gap && r->found.head.n_pages != 0) {
         return DUST_OK; /* after a gap, the catalog does not know the database's newest version */
     }
@@ -508,7 +511,7 @@ static int check_names(struct recovery *r, struct err *e)
         return err_set(e, DUST_NOTFOUND, "%s does not exist", r->src);
     }
     r->has_folder = registry_is_member_path(r->src) && !label_exists(r->src);
-    return folder_check_new(r->dest, e);
+    return DUST_OK;
 }
 
 /* The cluster that begins on the result may retire the old one, unless the source is known to be outdated. */
@@ -607,11 +610,73 @@ int recovery_run_from_base(struct recovery *r, struct file_facts *base, struct e
     return DUST_OK;
 }
 
+/* Makes r->dest from a member, a directory or a copy. */
+static int recover_any(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
+{
+    char hex[VID_HEX_SIZE], unread[80] = "";
+    int rv;
+
+    if (file_is_directory(r->src) || label_exists(r->src)) {
+        rv = recover_several(r, said, e);
+
+        /* Without its member, a file is a copy. */
+        if (rv != DUST_NOTFOUND || file_is_directory(r->src)) {
+            return rv;
+        }
+    }
+    rv = check_names(r, e);
+    rv = rv == DUST_OK ? recovery_run_one(r, e) : rv;
+    if (rv == DUST_OK) {
+        if (r->unread != 0) {
+            snprintf(unread, sizeof unread, ", with zeros in place of %u unreadable sectors", r->unread);
+        }
+        snprintf(said, ERR_TEXT_MAX,
+            "%.150s is a plain database%s: version %s, %u pages; the log %s entry %llu of term %llu, %llu transactions "
+            "after the last checkpoint. To create a new cluster from it, use `dust serve --bind` or dust_start",
+            r->name, unread, vid_hex(&r->found.head.id, hex), r->found.head.n_pages,
+            r->log_lost ? "could not be read completely; the readable part ended at" : "ended at",
+            (unsigned long long)r->found.last_index, (unsigned long long)r->found.last_term,
+            (unsigned long long)r->found.entries);
+        if (r->found.n_added != r->found.n_file_stores) {
+            snprintf(said, ERR_TEXT_MAX,
+                "%.150s is a plain database, at version %s. The member has %u more databases, which were NOT "
+                "recovered: "
+                "give its directory as the source to get all of them",
+                r->name, hex, r->found.n_added - r->found.n_file_stores);
+        }
+        text_mend(said);
+    }
+    return rv;
+}
+
+static int recover_and_publish(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
+{
+    OFF_STACK(struct partial, partial, 1);
+    int rv = partial_begin(partial, r->name, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = path_check(partial->result, e);
+    if (rv == DUST_OK) {
+        snprintf(r->dest, sizeof r->dest, "%.*s", PATH_SIZE - 1, partial->result);
+        rv = recover_any(r, said, e);
+    }
+
+    /* A directory is kept even if some of its databases have failed. The error says so. */
+    if (rv == DUST_OK || file_is_directory(r->dest)) {
+        int published = partial_publish(partial, r->name, e);
+
+        rv = published != DUST_OK ? published : rv;
+    }
+    partial_end(partial);
+    return rv == DUST_OK ? folder_flush_parent(r->name, e) : rv;
+}
+
 int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, enum recover_mode mode,
     char said[ERR_TEXT_MAX], struct err *e)
 {
     struct recovery *r = calloc(1, sizeof *r);
-    char hex[VID_HEX_SIZE], unread[80] = "";
     int rv;
 
     if (r == NULL) {
@@ -623,42 +688,13 @@ int recover_run(struct sqlite_lib *lib, const char *src, const char *dest, enum 
     r->forgives_log = mode != RECOVER_LOST;
     rv = full_name(lib, src, r->src, e);
     if (rv == DUST_OK) {
-        rv = full_name(lib, dest, r->dest, e);
-    }
-    if (rv == DUST_OK && (file_is_directory(r->src) || label_exists(r->src))) {
-        rv = recover_several(r, said, e);
-        if (rv != DUST_NOTFOUND || file_is_directory(r->src)) {
-            free(r);
-            return rv;
-        }
-        rv = DUST_OK; /* without its member it is a copy */
+        rv = full_name(lib, dest, r->name, e);
     }
     if (rv == DUST_OK) {
-        rv = check_names(r, e);
-    }
-    rv = rv == DUST_OK ? recovery_run_one(r, e) : rv;
-    if (rv == DUST_OK) {
-        if (r->unread != 0) {
-            snprintf(unread, sizeof unread, ", with zeros in place of %u unreadable sectors", r->unread);
-        }
-        snprintf(said, ERR_TEXT_MAX,
-            "%.150s is a plain database%s: version %s, %u pages; the log %s entry %llu of term %llu, %llu transactions "
-            "after the last checkpoint. To create a new cluster from it, use `dust serve --bind` or dust_start",
-            r->dest, unread, vid_hex(&r->found.head.id, hex), r->found.head.n_pages,
-            r->log_lost ? "could not be read completely; the readable part ended at" : "ended at",
-            (unsigned long long)r->found.last_index, (unsigned long long)r->found.last_term,
-            (unsigned long long)r->found.entries);
-        if (r->found.n_added != r->found.n_file_stores) {
-            snprintf(said, ERR_TEXT_MAX,
-                "%.150s is a plain database, at version %s. The member has %u more databases, which were NOT "
-                "recovered: "
-                "give its directory as the source to get all of them",
-                r->dest, hex, r->found.n_added - r->found.n_file_stores);
-        }
-        text_mend(said);
+        rv = folder_check_new(r->name, e);
     }
     if (rv == DUST_OK) {
-        rv = folder_flush_parent(r->dest, e);
+        rv = recover_and_publish(r, said, e);
     }
     free(r);
     return rv;

@@ -13,6 +13,7 @@
 struct recovery {
     struct sqlite_lib *lib;
     char src[PATH_SIZE], dest[PATH_SIZE];
+    char name[PATH_SIZE]; /* of the request only: what `dest` is called once it is whole */
     bool has_folder, force, checks_majority;
     bool forgives_log;           /* it may end early, or have a gap */
     bool made_file, made_folder; /* dest's */

@@ -269,21 +269,22 @@ static int recover_all(struct several *s, char said[ERR_TEXT_MAX], struct err *e
     }
     if (s->n_failed != 0) {
         return err_set(e, s->failure.code,
-            "%u databases are recovered in %.100s, and %u are NOT. The first of those: %.400s", s->n_done, dest,
-            s->n_failed, s->failure.text);
+            "%u databases are recovered in %.100s, and %u are NOT. The first of those: %.400s", s->n_done,
+            s->request->name, s->n_failed, s->failure.text);
     }
     if (s->n_from_base != 0) {
         snprintf(said, ERR_TEXT_MAX,
             "%.150s has %u plain databases. %u of them began from a " BASE_SUFFIX
             " file, and dust cannot tell whether that "
             "fits the log. Run PRAGMA integrity_check on each, and look at the rows before you use them",
-            dest, s->n_done, s->n_from_base);
+            s->request->name, s->n_done, s->n_from_base);
         return folder_flush_parent(dest, e);
     }
     snprintf(said, ERR_TEXT_MAX,
         "%.150s has %u plain databases; the log ended at entry %llu of term %llu. Start your usual `dust run` or "
         "`dust serve` on it to create a new cluster, on one machine only%s",
-        dest, s->n_done, (unsigned long long)s->log.found.last_index, (unsigned long long)s->log.found.last_term,
+        s->request->name, s->n_done, (unsigned long long)s->log.found.last_index,
+        (unsigned long long)s->log.found.last_term,
         s->log.found.has_gap ? ". The log could not be read completely, so databases may lack their last transactions. "
                                "If a database is missing, recover its file by itself"
                              : "");
@@ -300,7 +301,7 @@ static int recover_added(struct several *s, char said[ERR_TEXT_MAX], struct err 
             int rv = recover_one(s, &s->listings[i], s->request->dest, NULL, e);
 
             snprintf(said, ERR_TEXT_MAX, "%.150s is a plain database of %u pages; the log %s entry %llu of term %llu",
-                s->request->dest, s->one.found.head.n_pages,
+                s->request->name, s->one.found.head.n_pages,
                 s->log.found.has_gap ? "could not be read completely, and ended at"
                 : s->one.log_lost    ? "does not lead on from it, and ended at"
                                      : "ended at",
@@ -350,9 +351,6 @@ int recover_several(struct recovery *r, char said[ERR_TEXT_MAX], struct err *e)
         return err_set(e, DUST_NOMEM, "out of memory");
     }
     rv = is_directory ? first_in(r->src, first, e) : first_of(r->src, first, e);
-    if (rv == DUST_OK) {
-        rv = folder_check_new(r->dest, e);
-    }
     if (rv == DUST_OK) {
         rv = root_load(first, &s->root, e);
     }

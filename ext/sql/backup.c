@@ -14,6 +14,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
+#include "vfs/util/partial.h"
 #include "vfs/util/path.h"
 
 #define STEP_PAGES 256
@@ -88,15 +89,6 @@ out:
     return rv;
 }
 
-/* Not every file system has links (FAT has none), nor each of the others a rename that replaces nothing. */
-static int give_name(const char *partial, const char *dest)
-{
-    if (link(partial, dest) == 0) {
-        return 0;
-    }
-    return errno != EEXIST && renameat2(AT_FDCWD, partial, AT_FDCWD, dest, RENAME_NOREPLACE) == 0 ? 0 : errno;
-}
-
 /* A user who may only read the member copies its file as it is on disk, with the header marker. */
 static bool remove_marker(int fd)
 {
@@ -112,55 +104,56 @@ static bool remove_marker(int fd)
     return pwrite(fd, header, sizeof header, 0) == sizeof header;
 }
 
-/* Flush it, and give it its name, unless somebody else has that by now. */
-static int finish(const char *partial, const char *dest, struct err *e)
+/* Creates the copy before SQLite does, so that it stays private under its final name. */
+static int create_private(const char *path, struct err *e)
 {
-    int fd = fd_high(open(partial, O_RDWR | O_CLOEXEC)), rv = DUST_OK;
+    int fd = fd_high(open(path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
+
+    if (fd < 0) {
+        return err_sys(e, errno, "cannot create %s", path);
+    }
+    close(fd);
+    return DUST_OK;
+}
+
+/* Flush it, and give it its name, unless somebody else has that by now. */
+static int finish(const struct partial *partial, const char *dest, struct err *e)
+{
+    int fd = fd_high(open(partial->result, O_RDWR | O_CLOEXEC)), rv = DUST_OK;
 
     if (fd < 0 || !remove_marker(fd) || fsync(fd) != 0) {
-        rv = err_sys(e, errno, "cannot flush %s", partial);
+        rv = err_sys(e, errno, "cannot flush %s", dest);
     }
     fd_close(fd);
-    if (rv != DUST_OK) {
-        return rv;
-    }
-    rv = give_name(partial, dest);
-    return rv == 0 ? DUST_OK
-           : rv == EEXIST
-               ? err_set(e, DUST_EXISTS, "%s already exists and will not be overwritten: choose another name", dest)
-               : err_sys(e, rv, "cannot create %s", dest);
+    return rv == DUST_OK ? partial_publish(partial, dest, e) : rv;
 }
 
 int backup_run(struct sqlite_lib *lib, const char *path, const struct dfile *as, const char *dest, int *n_pages,
     int *page_size, struct err *e)
 {
     OFF_STACK(char, full, PATH_SIZE);
-    OFF_STACK(char, partial, PATH_SIZE + 16);
-    int fd, rv;
+    OFF_STACK(struct partial, partial, 1);
+    int rv;
 
     if (dest == NULL || *dest == '\0' ||
         (lib->base->xFullPathname(lib->base, dest, PATH_SIZE, full) & 0xff) != SQLITE_OK) { /* or SQLITE_OK_SYMLINK */
         return err_set(e, DUST_MISUSE, "expected the name of the backup file to create");
     }
     rv = folder_check_new(full, e);
+    if (rv == DUST_OK) {
+        rv = partial_begin(partial, full, e);
+    }
     if (rv != DUST_OK) {
         return rv;
     }
-    snprintf(partial, PATH_SIZE + 16, "%s.partial", full);
-    fd = fd_high(open(partial, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, 0600));
-    if (fd < 0) {
-        return errno == EEXIST ? err_set(e, DUST_EXISTS,
-                                     "%s already exists: another backup is running or was interrupted. If none is "
-                                     "running, delete the file",
-                                     partial)
-                               : err_sys(e, errno, "cannot create %s", partial);
+    rv = create_private(partial->result, e);
+    if (rv == DUST_OK) {
+        rv = copy(lib, path, as, partial->result, n_pages, page_size, e);
     }
-    close(fd);
-    rv = copy(lib, path, as, partial, n_pages, page_size, e);
     if (rv == DUST_OK) {
         rv = finish(partial, full, e);
     }
-    unlink(partial);
+    partial_end(partial);
     if (rv == DUST_OK) {
         rv = folder_flush_parent(full, e);
         if (rv != DUST_OK) {

@@ -279,7 +279,7 @@ def test_while_another_thread_would_open_it(box):
         w.open(":memory:")
         dest = box.path("new%d.db" % i)
         f = w.start("sql", conn="main", sql="SELECT dust_recover(?, ?)", params=[m.path, dest])
-        wait_until("it copies", lambda: os.path.exists(dest + "-dust") or f.done(), every=0.001)
+        wait_until("it copies", lambda: os.path.exists(dest + "-dust.partial/copy-dust") or f.done(), every=0.001)
         try:
             e = w.open_error(m.path, conn="second")
         except AssertionError:  # it may just have been over

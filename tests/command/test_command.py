@@ -75,14 +75,12 @@ def test_errors_lack_the_prefix_of_sqlite(box):
     run("backup", copy, a)
     run("start", short, "--bind", "127.0.0.1:0")
     os.truncate(short, 100)
-    os.mkdir(box.path("out.db.partial-dust"))  # dust_backup then fails to open out.db.partial, and quotes SQLite's message
     new = box.path("new.db")
     for args, reason in ((["start", new, "--bind", "nonsense"], "'nonsense'"),
                          (["join", new, "--bind", "nonsense", "--join", "127.0.0.1:1"], "'nonsense'"),
                          (["serve", new, "--bind", "nonsense"], "'nonsense'"),
                          (["restore", copy, box.path("restored.db"), "--bind", "nonsense"], "'nonsense'"),
                          (["restore", short, box.path("restored.db"), "--bind", "127.0.0.1:0"], "truncated"),
-                         (["backup", box.path("out.db"), a], "out.db.partial-dust"),
                          (["backup", box.path("other.db"), short], "truncated"),
                          (["sql", "SELECT 1", short], "truncated"), (["remove", "2", short], "truncated"),
                          *(([name, short], "truncated") for name in ("serve", "status", "members", "log", "leave", "bench"))):
@@ -341,7 +339,7 @@ def test_backup_where_there_are_no_links(box):
         """, [numbers, copies])
     assert "pages of" in said[0] and "exists" in said[1], said
     assert plain(copies[0], "PRAGMA integrity_check") == [("ok",)]
-    assert not os.path.exists(copies[0] + ".partial")
+    assert not os.path.exists(copies[0] + "-dust.partial")
 
 
 def test_restore_and_recover(box, served):

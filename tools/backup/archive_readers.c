@@ -15,11 +15,9 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/archive_settings.h"
-#include "tools/dust/destination.h"
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/stop.h"
-#include "tools/file_replication/export.h"
 #include "vfs/util/sync_names.h"
 
 static const struct archive_module *restoring; /* for abandon() */
@@ -87,7 +85,7 @@ static int check_new_cluster(const struct request *r)
 static void abandon(void)
 {
     restoring->abandon_restore();
-    restored_discard(work);
+    restored_abandon(work);
 }
 
 /* Moves the restored databases from the work directory to `path`: as a file if one was chosen, or else as a directory.
@@ -98,7 +96,7 @@ static int place(const struct request *r, const struct restore_request *request,
     bool is_one = request->databases != NULL && request->databases->n == 1;
     struct err e;
     int rv = is_one ? restored_to_file(restored, work, path, &e)
-                    : restored_to_directory(restored, work, path, r->bind != NULL, &e);
+                    : restored_to_directory(restored, work, path, r->bind != NULL, &out->files_status, &e);
 
     restored_discard(work);
     if (rv == DUST_OK && !is_one) {
@@ -133,28 +131,18 @@ static int place_with_companion(const struct restored *restored, const char *pat
     int rv = saved_files_create_companion(path, companion);
     struct err e;
 
-    if (rv == EXIT_OK && (restored_to_companion(restored, work, companion, &e) != DUST_OK ||
-                             restored_to_file(restored, work, path, &e) != DUST_OK)) {
+    if (rv == EXIT_OK && restored_to_companion(restored, work, companion, &e) != DUST_OK) {
         rv = complain(EXIT_FAILED, "%s", e.text);
     }
-    restored_discard(work);
-    return rv == EXIT_OK ? saved_files_export(companion) : rv;
-}
 
-/* Writes out the files of the restored stores. It goes by the list, because the directory may have had other stores
- * before. */
-static int export_stores(const struct restored *restored, const char *dir)
-{
-    char store[RESTORED_PATH_SIZE], real[REAL_PATH_SIZE];
-    const char *top = destination_real_path(dir, real);
-    int rv = EXIT_OK;
-
-    for (size_t i = 0; rv == EXIT_OK && i < restored->n; i++) {
-        if (is_file_index(restored->files[i].name)) {
-            snprintf(store, sizeof store, "%s/%s", top, restored->files[i].name);
-            rv = export_files(store, top, restored_is_database);
+    /* The database comes last, so that an interrupted restore can be repeated. */
+    if (rv == EXIT_OK) {
+        rv = saved_files_export(companion);
+        if (restored_to_file(restored, work, path, &e) != DUST_OK) {
+            rv = complain(EXIT_FAILED, "%s", e.text);
         }
     }
+    restored_discard(work);
     return rv;
 }
 
@@ -211,6 +199,7 @@ int restore_from_archive(const struct request *r, const char *path, const char *
     if (settings->since != NULL) {
         go_before_range(settings, &request);
     }
+    restored_take_back(beside);
     restored_choose_work(beside, work);
     signal(SIGXFSZ, SIG_IGN); /* a limit on the size of files becomes an error like a full disk */
     stop_before_ending(abandon);
@@ -237,9 +226,6 @@ int restore_from_archive(const struct request *r, const char *path, const char *
         rv = place_with_companion(&restored, path);
     } else {
         rv = restored.n != 0 ? place(r, &request, &restored, path, out) : EXIT_OK;
-    }
-    if (out->is_directory) {
-        out->files_status = export_stores(&restored, path);
     }
     free(restored.files);
     return rv;

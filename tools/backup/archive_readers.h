@@ -14,7 +14,7 @@ bool is_archive_url(const char *text);
 int restore_keep_programs_away(const char *path, bool is_restoring);
 
 struct restore_outcome {
-    bool is_directory; /* the archive has several databases. Only then is the rest set */
+    bool is_directory; /* the archive has several databases. Only then are `databases` and `first` set */
     size_t databases;
     int files_status; /* the exit code of writing out the files of --files */
     char first[RESTORED_PATH_SIZE];

@@ -1,7 +1,9 @@
 /* dust backup, of one database or of all that a member has.
  *
  * Those are copied one at a time into DEST.partial, which gets its name only when every copy is complete. A database that
- * cannot be copied does not keep the others from being saved there. */
+ * cannot be copied does not keep the others from being saved there.
+ *
+ * DEST is a path in a private directory here, which main() has put in the argument's place (unfinished.h, pipes.h). */
 #include <assert.h>
 #include <errno.h>
 #include <fcntl.h>
@@ -26,9 +28,11 @@
 #include "tools/dust/destination.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/only_database.h"
+#include "tools/dust/pipes.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
+#include "tools/dust/unfinished.h"
 #include "tools/file_replication/overlap.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
@@ -266,8 +270,7 @@ static int copy_listed(const struct request *r, char **cells, int n, const char 
 
     /* A store has all of the program's files, whatever their modes, so a backup with one is private. */
     if (mkdir(partial, has_store(cells, n) ? 0700 : 0777) != 0) {
-        return complain(EXIT_FAILED, "cannot create %s: %s. %s", partial, strerror(errno),
-            errno == EEXIST ? "Remove it, if it is left from an earlier backup" : "Choose another destination");
+        return complain(EXIT_FAILED, "cannot create %s: %s. Choose another destination", partial, strerror(errno));
     }
     rv = copy_rows(r, cells, n, partial, &copied);
 
@@ -309,7 +312,7 @@ static int back_up_all(const struct request *r, const char *dir, const char *giv
     if (access(dest, F_OK) == 0) {
         return complain(EXIT_FAILED, "%s already exists and will not be overwritten. Choose another name", dest);
     }
-    if (overlap_check_backup(first_database_named(dir, first), dest, &e) != DUST_OK) {
+    if (overlap_check_backup(first_database_named(dir, first), unfinished_destination(dest), &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
     rv = open_with_files(r, dir, &db);
@@ -384,10 +387,10 @@ static int back_up_beside_store(const struct request *r, const char *path, const
     int rv = open_with_files(r, path, &db), n = 0;
     bool is_listed = rv == EXIT_OK && sqlite3_get_table(db, list, &cells, &n, NULL, NULL) == SQLITE_OK;
     bool is_alone = is_listed && n >= 2 && n <= BACKUP_POINT_MAX && has_store(cells, 2);
-    bool has_files = is_alone && access(row_at(cells, n)[PATH], W_OK) == 0;
+    bool has_files = is_alone && !pipes_have_output() && access(row_at(cells, n)[PATH], W_OK) == 0;
     struct err e;
 
-    if (has_files && overlap_check_backup(row_at(cells, 1)[PATH], dest, &e) != DUST_OK) {
+    if (has_files && overlap_check_backup(row_at(cells, 1)[PATH], unfinished_destination(dest), &e) != DUST_OK) {
         rv = complain(EXIT_FAILED, "%s", e.text);
     } else if (has_files) {
         rv = copy_with_files(r, cells, n, dest);
@@ -395,7 +398,8 @@ static int back_up_beside_store(const struct request *r, const char *path, const
             rv = behind_log_warn(db, path);
         }
     } else if (rv == EXIT_OK) {
-        log_warning("this copy lacks the files of --files. Back up the member's directory as its owner");
+        log_warning(
+            "this copy lacks the files of --files. Back up the member's directory as its owner, to a directory");
         rv = back_up_one(r, path, dest, true);
     }
     sqlite3_free_table(cells);

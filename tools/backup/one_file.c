@@ -18,6 +18,7 @@
 #include "tools/dust/archive_library.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/flags.h"
+#include "tools/dust/pipes.h"
 #include "tools/dust/stop.h"
 #include "tools/file_replication/export.h"
 #include "tools/file_replication/saved_path.h"
@@ -498,8 +499,8 @@ static int restore_found(const struct request *r, struct job *j)
     if (f->store.generation != 1) {
         snprintf(generation, sizeof generation, " of generation %u", f->store.generation);
     }
-    print_line("%s is %s as it was at index %" PRIu64 "%s, at %s%s.", to, path, f->store.index, generation,
-        time_text(f->store.time_us, time), j->has_last ? ", before it was deleted" : "");
+    print_line("%s is %s as it was at index %" PRIu64 "%s, at %s%s.", pipes_have_output() ? "The output" : to, path,
+        f->store.index, generation, time_text(f->store.time_us, time), j->has_last ? ", before it was deleted" : "");
     return EXIT_OK;
 }
 

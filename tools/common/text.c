@@ -1,6 +1,7 @@
 /* See text.h. */
 #include "tools/common/text.h"
 
+#include <stdatomic.h>
 #include <stdbool.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,6 +12,12 @@
 
 #define ESCAPE_SIZE 4 /* of \xNN */
 #define JSON_PART 256
+#define ALIASES_MAX 4
+
+static struct {
+    const char *part, *shown;
+} aliases[ALIASES_MAX];
+static atomic_uint n_aliases;
 
 /* `length` is that of the character at p, or 0 for a byte that is not UTF-8, which is taken for Latin-1. */
 static bool is_control(const unsigned char *p, size_t length)
@@ -47,11 +54,40 @@ char *text_printable(const char *text, size_t n, FILE *out)
     return result;
 }
 
+void text_show_as(const char *part, const char *shown)
+{
+    if (n_aliases < ALIASES_MAX) {
+        aliases[n_aliases].part = part;
+        aliases[n_aliases].shown = shown;
+        n_aliases++;
+    }
+}
+
+/* Takes the text over, and returns it with the aliases in it. Without memory, it stays as it is. */
+static char *with_aliases(char *text)
+{
+    for (unsigned i = 0; i < n_aliases; i++) {
+        size_t from = 0;
+        char *changed;
+
+        for (const char *at; (at = strstr(text + from, aliases[i].part)) != NULL; text = changed) {
+            if (asprintf(&changed, "%.*s%s%s", (int)(at - text), text, aliases[i].shown, at + strlen(aliases[i].part)) <
+                0) {
+                return text;
+            }
+            from = (size_t)(at - text) + strlen(aliases[i].shown);
+            free(text);
+        }
+    }
+    return text;
+}
+
 void text_print_line(FILE *out, const char *prefix, const char *fmt, va_list ap)
 {
     char *raw = NULL, *line = NULL;
 
     if (vasprintf(&raw, fmt, ap) >= 0) {
+        raw = with_aliases(raw);
         line = text_printable(raw, strlen(raw), out);
         free(raw);
     }

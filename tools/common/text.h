@@ -16,7 +16,11 @@ char *text_printable(const char *text, size_t n, FILE *out);
 /* Prints `prefix`, the formatted text as text_printable changes it, and a line feed, with one call. Any thread. */
 void text_print_line(FILE *out, const char *prefix, const char *fmt, va_list ap) __attribute__((format(printf, 3, 0)));
 
-/* The same on stdout, without a prefix. */
+/* From now on, lines show `shown` in the place of `part`, which is a temporary name that means nothing to a user. Both must
+ * stay valid. Up to 4 pairs apply, in their order. One thread only. */
+void text_show_as(const char *part, const char *shown);
+
+/* As text_print_line on stdout, without a prefix. */
 void print_line(const char *fmt, ...) __attribute__((format(printf, 1, 2)));
 
 /* Prints a JSON string. Control characters are escaped, and each byte that is not UTF-8 becomes U+FFFD. */

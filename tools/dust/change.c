@@ -21,6 +21,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/recovered.h"
 #include "tools/dust/restored.h"
+#include "tools/dust/stream_names.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
@@ -269,7 +270,7 @@ int run_leave(struct request *r)
 
 int run_key(struct request *r)
 {
-    const char *file = r->n != 0 ? r->args[0] : NULL;
+    const char *file = r->n != 0 && !stream_is_named(r->args[0]) ? r->args[0] : NULL;
     char line[KEY_LINE_MAX], hint[KEY_HINT_TEXT];
     struct keys keys;
     struct err e;

@@ -89,9 +89,11 @@ const struct command command_table[COMMANDS] = {
         "member has to run with --changes. Without --after, it begins with the oldest\n"
         "transaction that is kept, or with --follow, with the next one. With a directory,\n"
         "it prints the changes of all databases."},
-    {COMMAND_SQL, "sql", "\"SQL\" app.db", 2, 2, NULL,
+    {COMMAND_SQL, "sql", "\"SQL\"|- app.db", 2, 2, NULL,
         "run SQL statements and print their rows",
         "Separate statements with semicolons. The command stops at the first error.\n"
+        "With -, or with only app.db, it reads them from standard input, as in\n"
+        "`dust sql app.db < dump.sql`. Input that is cut or is not UTF-8 changes nothing.\n"
         "Below a directory that is a member, SQL that writes creates or imports the file."},
     {COMMAND_BENCH, "bench", "app.db", 1, 1, NULL,
         "measure this cluster against plain SQLite on the same disk",
@@ -136,7 +138,8 @@ const struct command command_table[COMMANDS] = {
         "copy a consistent snapshot to a plain SQLite file",
         "DEST must not exist. Reads and writes continue during the backup. With a\n"
         "directory, DEST becomes a directory with a copy of each of the member's\n"
-        "databases. They are copied one after the other."},
+        "databases. They are copied one after the other. If DEST is -, one database goes\n"
+        "to standard output, from a temporary copy in $TMPDIR or /var/tmp."},
     {COMMAND_ARCHIVE, "archive", "app.db --archive URL", 1, 1, NULL,
         "back up continuously to a directory or to S3",
         "Uploads a snapshot, and then each second's transactions, until it is stopped. It\n"
@@ -168,7 +171,9 @@ const struct command command_table[COMMANDS] = {
         "not exist. With --bind it becomes the first member of a new cluster; a file\n"
         "needs that. Without --bind it is a plain database. An archive is restored to\n"
         "its end, unless you choose a point.\n"
-        "If it has several databases, app.db is a directory that gets all of them."},
+        "If it has several databases, app.db is a directory that gets all of them.\n"
+        "If SRC is -, a database is read from standard input and checked. If app.db is -,\n"
+        "one database or file goes to standard output. Neither needs --bind."},
     {COMMAND_RECOVER, "recover", "SRC DEST|--in-place", 1, 2, NULL,
         "salvage a member's data after the majority is lost for good",
         "Writes the data of the stopped member SRC, including its log, to the new plain\n"

@@ -34,14 +34,14 @@
 #define COMMIT_WAIT_MIN_MS 1000 /* --timeout 0 means not to wait for a lock, but every commit takes some time */
 #define NO_ANSWER "no leader is known, or the leader or the member's host process does not answer"
 
-static bool stands_for_member(const char *argument)
+bool stands_for_member(const char *argument)
 {
     char named[REAL_PATH_SIZE];
 
     return is_member(database_named(argument, named));
 }
 
-static bool looks_like_path(const char *argument)
+bool looks_like_path(const char *argument)
 {
     return strpbrk(argument, " \t\n;(") == NULL && strpbrk(argument, "./") != NULL;
 }
@@ -51,7 +51,7 @@ int database_argument(const struct request *r)
     if (r->n != 2 || stands_for_member(r->args[1])) {
         return r->n - 1;
     }
-    return stands_for_member(r->args[0]) ||
+    return stands_for_member(r->args[0]) || (r->command->id == COMMAND_SQL && strcmp(r->args[1], "-") == 0) ||
                    (r->command->id == COMMAND_SQL && looks_like_path(r->args[0]) && !looks_like_path(r->args[1]))
                ? 0
                : 1;

@@ -9,6 +9,10 @@
 
 #define CANNOT_REGISTER "cannot load dust into SQLite. Check that libdust.so and libsqlite3 are installed correctly"
 
+/* Is it a member's database or directory? And could it be a path, rather than SQL? */
+bool stands_for_member(const char *argument);
+bool looks_like_path(const char *argument);
+
 /* Which argument is the database: that beside which a member's folder is; if both are, the last one. If none is, it is
  * also the last one, unless that is the SQL of `dust sql`. */
 int database_argument(const struct request *r);

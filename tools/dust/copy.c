@@ -20,14 +20,17 @@
 #include "tools/dust/destination.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/loose_copy.h"
+#include "tools/dust/pipes.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/recovered.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
+#include "tools/dust/unfinished.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_rights.h"
+#include "vfs/util/ownership.h"
 #include "vfs/util/pack_files.h"
 #include "vfs/util/sync_names.h"
 
@@ -150,14 +153,37 @@ static int check_file_to_restore(const struct request *r, const char *from)
         return complain(
             EXIT_USAGE, "%s is for restoring from an archive, whose URL is file:///PATH or s3://BUCKET/PREFIX", flag);
     }
-    if (r->bind == NULL) {
+    if (r->bind == NULL && !pipes_have_input() && !pipes_have_output()) {
         return complain(EXIT_USAGE, "`dust restore` needs the address for the new member to listen on, for example "
                                     "--bind 127.0.0.1:4001");
     }
-    if (stat(from, &st) != 0) {
+    if (!pipes_have_input() && stat(from, &st) != 0) {
         return complain(EXIT_NO_MEMBER, "cannot restore from %s: %s", from, strerror(errno));
     }
     return EXIT_OK;
+}
+
+/* Restores a file with the files of its companion. Both get their names only when they are whole. `real` is the
+ * destination's real path. */
+static int restore_from_file(const struct request *r, const char *real, int *files_status)
+{
+    char *args[] = {r->args[0], r->args[1]}, companion[RESTORED_PATH_SIZE];
+    struct request staged = *r;
+    int rv = unfinished_begin(&args[1]);
+
+    staged.args = args;
+    if (rv == EXIT_OK) {
+        rv = has_marks(args[0], false) && !is_member(args[0]) ? recovered(args[0], args[1], false, false) : copied(r, args[0], args[1]);
+    }
+    if (rv == EXIT_OK) {
+        *files_status = copy_files(&staged, saved_files_companion(args[0], companion), false);
+    }
+    rv = unfinished_publish(rv);
+    if (rv == EXIT_OK) {
+        saved_owners_give_one(real);
+        ownership_give(real, saved_files_companion(real, companion));
+    }
+    return rv;
 }
 
 /* `first` is the database that begins the cluster, and `path` what the user has named. */
@@ -214,36 +240,36 @@ int run_restore(struct request *r)
         return complain(EXIT_FAILED, "%s%s already exists and will not be overwritten. Restore to another name", path,
             access(path, F_OK) == 0 ? "" : DATA_SUFFIX);
     }
+    if (pipes_have_input() && (rv = pipes_receive()) != EXIT_OK) {
+        return rv;
+    }
     if (dust_register() != SQLITE_OK) {
         return complain(EXIT_FAILED, CANNOT_REGISTER);
     }
     if ((rv = restore_keep_programs_away(beside, true)) != EXIT_OK) {
         return rv;
     }
-    rv = is_archive_url(from)                         ? restore_from_archive(r, destination_real_path(path, real), beside, &outcome)
-         : has_marks(from, false) && !is_member(from) ? recovered(from, path, false, false)
-                                                      : copied(r, from, path);
+    rv = is_archive_url(from) ? restore_from_archive(r, destination_real_path(path, real), beside, &outcome)
+                              : restore_from_file(r, beside, &outcome.files_status);
     if (rv != EXIT_OK) {
         return rv; /* nothing is left of it */
     }
-    if (!is_archive_url(from)) {
-        saved_owners_give_one(beside);
-    } else if (rights.mode != 0 && !is_into_directory) {
+    if (rights.mode != 0 && !is_into_directory) {
         saved_owners_give_rights(beside, &rights);
     }
     restore_keep_programs_away(beside, false);
-    rv = is_archive_url(from) ? outcome.files_status : copy_files(r, saved_files_companion(from, beside), false);
+    rv = outcome.files_status;
     if (rv != EXIT_OK && rv != EXIT_INCOMPLETE) {
         return rv;
     }
     if (r->bind != NULL) {
         return begin_cluster(r, path, outcome.is_directory ? outcome.first : path, outcome.is_directory);
     }
-    if (outcome.is_directory) {
+    if (outcome.is_directory && !pipes_have_output()) {
         print_line("%s is a directory with the %zu database%s of that point, as plain SQLite files.", path,
             outcome.databases, outcome.databases == 1 ? "" : "s");
-    } else {
-        print_line("%s is a plain SQLite database with the contents at that point.", path);
+    } else if (!pipes_have_output()) {
+        print_line("%s is a plain SQLite database with the contents %s.", path, is_archive_url(from) ? "at that point" : "of the input");
     }
     return rv;
 }

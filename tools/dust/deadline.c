@@ -10,6 +10,7 @@
 #include "tools/dust/output.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
+#include "tools/dust/unfinished.h"
 
 #define GRACE_MS 500     /* lets the library report its own, more exact reason first */
 #define SHORTEST_MS 1500 /* starting a member takes time too, even if nothing has to be waited for */
@@ -54,6 +55,7 @@ static void *expire(void *unused)
         if (timer.json) {
             print_json_end();
         }
+        unfinished_abandon();
         _exit(complain(EXIT_BUSY,
             "timed out after %d ms: %s. Check that a majority of the voters is running and reachable", timer.timeout_ms,
             timer.why));

@@ -14,6 +14,7 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/directory.h"
 #include "tools/dust/flag_table.h"
+#include "tools/dust/stream_names.h"
 #include "tools/dust/temporary.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/patterns.h"
@@ -132,8 +133,7 @@ static void hold(char **path, const char *source)
     fd_close(fd);
 }
 
-/* Returns the argument that names a new copy or key, or NULL. */
-static char **copy_argument(struct request *r)
+char **destination_argument(struct request *r)
 {
     if (r->command->id == COMMAND_BACKUP) {
         return &r->args[1 - database_argument(r)];
@@ -141,7 +141,7 @@ static char **copy_argument(struct request *r)
     if (command_is_among(r->command, "restore recover")) {
         return r->n == 2 ? &r->args[1] : NULL;
     }
-    return r->command->id == COMMAND_KEY && r->n == 1 ? &r->args[0] : NULL;
+    return r->command->id == COMMAND_KEY && r->n == 1 && !stream_is_named(r->args[0]) ? &r->args[0] : NULL;
 }
 
 int destination_check_new_member(const char *path)
@@ -151,7 +151,7 @@ int destination_check_new_member(const char *path)
 
 int destinations_secure(struct request *r)
 {
-    char **copy = copy_argument(r);
+    char **copy = destination_argument(r);
     int rv = EXIT_OK;
 
     if (geteuid() != 0) {

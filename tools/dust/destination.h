@@ -11,6 +11,9 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/command.h"
 
+/* Returns the argument that names a new copy or key, or NULL. */
+char **destination_argument(struct request *r);
+
 /* Does this for each path that the command is to create. A copy's destination may be replaced by its real path. Returns an exit code. */
 int destinations_secure(struct request *r);
 

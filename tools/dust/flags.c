@@ -17,6 +17,7 @@
 #include "tools/dust/help.h"
 #include "tools/dust/member_options.h"
 #include "tools/dust/pasted.h"
+#include "tools/dust/stream_names.h"
 #include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wall_clock.h"
@@ -205,7 +206,7 @@ static const char *variable_of(const struct flag *flag)
 
 /* Trims the flags' variables in the environment itself, because the library and the program of `dust run` read some of
  * them too. */
-static int trim_variables(void)
+static int trim_variables(const struct request *r)
 {
     const struct flag *flag;
 
@@ -214,6 +215,10 @@ static int trim_variables(void)
 
         if (text != NULL && setenv(flag->variable, trimmed(text, flag->syntax), 1) != 0) {
             return complain(EXIT_FAILED, "out of memory");
+        }
+        if (variable_of(flag) != NULL && flag_belongs_to(flag, r->command) && r->given[i] == NULL &&
+            stream_check_value(flag, flag->variable, variable_of(flag)) != EXIT_OK) {
+            return EXIT_USAGE;
         }
     }
     return EXIT_OK;
@@ -388,6 +393,10 @@ static int take_value(struct request *r, const struct flag *flag, const char *va
             flag->argument != NULL ? flag->argument : "alone");
     }
 
+    if (stream_check_value(flag, flag->name, value) != EXIT_OK) {
+        return EXIT_USAGE;
+    }
+
     /* A repeated flag either adds to its value, or replaces it. check_repeats() judges a replacement later. */
     if (is_another && flag->separator != NULL) {
         value = joined(r->given[number], flag->separator, value);
@@ -545,10 +554,11 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
     int rv = take_words(r, argc, argv);
 
     if (rv == EXIT_OK) {
+        stream_imply_input(r);
         rv = config_flags_apply(r, take_untrimmed_value);
     }
     if (rv == EXIT_OK) {
-        rv = trim_variables();
+        rv = trim_variables(r);
     }
     if (rv == EXIT_OK) {
         rv = flags_read_group(r, GROUP_COMMAND, r);
@@ -559,6 +569,9 @@ int flags_read_command_line(struct request *r, int argc, char **argv)
     if (rv == EXIT_OK) {
         /* Count only now, because the file of flags or an archive's URL may have supplied an argument. */
         rv = count_arguments(r);
+    }
+    if (rv == EXIT_OK) {
+        rv = stream_check_arguments(r);
     }
     if (rv == EXIT_OK) {
         rv = choose_log_format(r->log_format);

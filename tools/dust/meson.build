@@ -11,9 +11,11 @@ dust_command_sources += alert_sources + webhook_sources + tables + files(
   'destination.c', 'directory.c', 'doctor.c', 'drop.c', 'empty_directories.c', 'examination.c', 'feeding.c', 'files.c', 'flags.c',
   'greeting.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c', 'known_archives.c', 'look.c', 'loose_copy.c', 'member_id.c',
   'member_options.c', 'member_state.c', 'move_lock.c', 'only_database.c', 'output.c', 'own_stack.c', 'own_start.c',
-  'pasted.c', 'plan.c', 'port_keeper.c', 'probe.c', 'progress.c', 'promotion.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c',
+  'pasted.c', 'pipes.c', 'placed_files.c',
+  'plan.c', 'port_keeper.c', 'probe.c', 'progress.c', 'promotion.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c',
   'rename.c', 'restore_if_empty.c', 'restored.c', 'saved_files.c', 'saved_owners.c', 'schema.c', 'serve.c',
-  'service_manager.c', 'shared_folders.c', 'short_command.c', 'sql_intent.c', 'stop.c', 'temporary.c',
+  'service_manager.c', 'shared_folders.c', 'short_command.c', 'sql.c', 'sql_input.c', 'sql_intent.c', 'stop.c',
+  'stream_names.c', 'temporary.c', 'unfinished.c',
 )
 # The static command has tools/static/ instead of these.
 loading_sources = files('../common/libraries.c', '../run/preloading.c', '../view/seccomp_library.c')

@@ -9,6 +9,7 @@
 #include "tools/dust/progress.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/data_dir.h"
+#include "vfs/util/partial.h"
 
 #define EVERY_MS 200
 
@@ -34,7 +35,7 @@ static int64_t size_of(const char *file, const char *behind)
 
 int64_t progress_bytes(const char *file)
 {
-    return size_of(file, "") + size_of(file, ".partial") + size_of(file, DATA_SUFFIX "/" DATA_INCOMING);
+    return size_of(file, "") + size_of(file, PARTIAL_RESULT) + size_of(file, DATA_SUFFIX "/" DATA_INCOMING);
 }
 
 static void *show(void *arg)

@@ -21,8 +21,8 @@
 
 #include <errno.h>
 #include <fcntl.h>
-#include <ftw.h>
 #include <inttypes.h>
+#include <pthread.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <sys/file.h>
@@ -36,17 +36,22 @@
 #include "tools/common/file_uri.h"
 #include "tools/common/importable.h"
 #include "tools/common/member_path.h"
+#include "tools/common/text.h"
 #include "tools/dust/archive_library.h"
 #include "tools/dust/destination.h"
+#include "tools/dust/placed_files.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/file_replication/export.h"
 #include "vfs/util/fd.h"
+#include "vfs/util/pack_files.h"
+#include "vfs/util/partial.h"
 #include "vfs/util/placeholder.h"
 #include "vfs/util/sync_names.h"
 
 #define SIZE RESTORED_PATH_SIZE
 #define IMPORT_BUSY_MS 30000
 
+static pthread_mutex_t naming = PTHREAD_MUTEX_INITIALIZER;
 static int waiting_fd = -1; /* locks the directory while this process uses it */
 
 /* ---- files ---- */
@@ -69,24 +74,35 @@ static char *waiting_of(const char *path, char out[SIZE])
     return out;
 }
 
-static int remove_entry(const char *path, const struct stat *st, int kind, struct FTW *where)
+static char *work_of(const char *path, char out[SIZE])
 {
-    (void)st;
-    (void)kind;
-    (void)where;
-    remove(path);
-    return 0;
+    snprintf(out, SIZE, "%.4200s" RESTORED_SUFFIX ".partial", path);
+    return out;
 }
 
 void restored_discard(const char *work)
 {
-    nftw(work, remove_entry, DATABASE_DEPTH_MAX + 2, FTW_DEPTH | FTW_PHYS);
+    partial_delete_tree(work);
+}
+
+void restored_abandon(const char *work)
+{
+    /* The mutex stays locked, so that the main thread cannot give the rest its name. */
+    pthread_mutex_lock(&naming);
+    placed_files_take_back(work);
+    restored_discard(work);
+}
+
+void restored_take_back(const char *path)
+{
+    char work[SIZE];
+
+    placed_files_take_back(work_of(path, work));
 }
 
 void restored_choose_work(const char *path, char work[SIZE])
 {
-    snprintf(work, SIZE, "%.4200s" RESTORED_SUFFIX ".partial", path);
-    restored_discard(work);
+    restored_discard(work_of(path, work));
 }
 
 /* Goes through the directories between the root and the file, and creates the missing ones if it is asked to. */
@@ -302,7 +318,8 @@ static void give_directory(const struct restored *r, const char *dir, bool is_ne
 
 /* Moves all databases from the work directory to their names below `dir`. With `for_member`, it lists them for
  * restored_import(). */
-static int fill_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
+static int fill_directory(
+    const struct restored *r, const char *work, const char *dir, bool is_new, bool for_member, struct err *e)
 {
     char from[SIZE], first[SIZE], waiting[SIZE];
     bool has_origin = !vid_none(&r->cluster);
@@ -314,6 +331,9 @@ static int fill_directory(const struct restored *r, const char *work, const char
     }
     for (const struct restored_file *f = r->files; rv == DUST_OK && has_origin && f < r->files + r->n; f++) {
         rv = record_origin(file_of(work, f->id, from), &r->cluster, r->n > 1 ? f->name : NULL, e);
+    }
+    if (rv == DUST_OK && !is_new) {
+        rv = placed_files_note(r, work, e);
     }
     for (size_t i = r->n; rv == DUST_OK && i-- > 1;) {
         rv = put_in_place(file_of(work, r->files[i].id, from), dir, r->files[i].name, e);
@@ -336,27 +356,76 @@ static int fill_directory(const struct restored *r, const char *work, const char
     return rv == DUST_OK ? put_in_place(file_of(work, r->files[0].id, from), dir, r->files[0].name, e) : rv;
 }
 
+/* Writes out the files of the restored stores. It goes by the list, because the directory may have had other stores
+ * before. Returns an exit code. */
+static int export_stores(const struct restored *r, const char *dir)
+{
+    char store[SIZE], real[REAL_PATH_SIZE];
+    const char *top = destination_real_path(dir, real);
+    int rv = EXIT_OK;
+
+    for (size_t i = 0; rv == EXIT_OK && i < r->n; i++) {
+        if (is_file_index(r->files[i].name)) {
+            rv = export_files(join(top, r->files[i].name, store), top, restored_is_database);
+        }
+    }
+    return rv;
+}
+
+/* It could only replace an empty directory. */
+static int name_directory(const char *tree, const char *dir, struct err *e)
+{
+    int rv;
+
+    pthread_mutex_lock(&naming);
+    rv = rename(tree, dir) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", dir);
+    pthread_mutex_unlock(&naming);
+    return rv;
+}
+
+/* An existing directory cannot appear at once, so what is put into it is taken back unless all is done. */
+static int fill_existing(
+    const struct restored *r, const char *work, const char *dir, bool for_member, int *files_status, struct err *e)
+{
+    int rv;
+
+    pthread_mutex_lock(&naming);
+    rv = fill_directory(r, work, dir, false, for_member, e);
+    pthread_mutex_unlock(&naming);
+    if (rv == DUST_OK) {
+        give_directory(r, dir, false);
+        *files_status = export_stores(r, dir);
+    }
+    pthread_mutex_lock(&naming);
+    if (rv == DUST_OK) {
+        rv = placed_files_keep(work, e);
+    } else {
+        placed_files_take_back(work);
+    }
+    pthread_mutex_unlock(&naming);
+    return rv;
+}
+
 /* Moves the restored databases from the work directory to their names below `dir`. */
-int restored_to_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e)
+int restored_to_directory(
+    const struct restored *r, const char *work, const char *dir, bool for_member, int *files_status, struct err *e)
 {
     char tree[SIZE];
     int rv;
 
     if (access(dir, F_OK) == 0) {
-        rv = fill_directory(r, work, dir, for_member, e);
-        if (rv == DUST_OK) {
-            give_directory(r, dir, false);
-        }
-        return rv;
+        return fill_existing(r, work, dir, for_member, files_status, e);
     }
 
     /* A new directory is filled under another name, so that it appears whole or not at all. */
     rv = mkdir(join(work, "root", tree), 0700) == 0 ? DUST_OK : err_sys(e, errno, "cannot create %s", tree);
     if (rv == DUST_OK) {
-        rv = fill_directory(r, work, tree, for_member, e);
+        rv = fill_directory(r, work, tree, true, for_member, e);
     }
-    if (rv == DUST_OK && rename(tree, dir) != 0) { /* it could only replace an empty directory */
-        return err_sys(e, errno, "cannot create %s", dir);
+    if (rv == DUST_OK) {
+        text_show_as(RESTORED_SUFFIX ".partial/root", "");
+        *files_status = export_stores(r, tree);
+        rv = name_directory(tree, dir, e);
     }
     if (rv != DUST_OK) {
         return rv;

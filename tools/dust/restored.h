@@ -8,11 +8,17 @@
 
 #define RESTORED_PATH_SIZE (PATH_MAX + DATABASE_NAME_MAX + 64)
 
+/* Deletes the databases that an interrupted `dust restore` to this path has put into its directory (placed_files.h). */
+void restored_take_back(const char *path);
+
 /* Chooses the work directory for a restore to this path, and deletes what an earlier one has left there. */
 void restored_choose_work(const char *path, char work[RESTORED_PATH_SIZE]);
 
 /* Deletes a work directory. Any thread. */
 void restored_discard(const char *work);
+
+/* The same, because the process is about to end. */
+void restored_abandon(const char *work);
 
 /* Renames a file, without replacing one. */
 int restored_move(const char *from, const char *to, struct err *e);
@@ -27,8 +33,9 @@ int restored_to_companion(const struct restored *r, const char *work, const char
 int restored_to_file(const struct restored *r, const char *work, const char *path, struct err *e);
 
 /* Puts all of them below `dir`, which is created if it is missing. With `for_member`, restored_import can follow once the
- * first one is a member. */
-int restored_to_directory(const struct restored *r, const char *work, const char *dir, bool for_member, struct err *e);
+ * first one is a member. It writes out the files of their stores too, and *files_status gets the exit code of that. */
+int restored_to_directory(
+    const struct restored *r, const char *work, const char *dir, bool for_member, int *files_status, struct err *e);
 
 /* For a member that is about to begin a cluster with the first database `path`: its contents go to the new file `to`,
  * and the other databases wait for restored_import. */

@@ -11,6 +11,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/dust/ready.h"
+#include "tools/dust/unfinished.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 
@@ -40,6 +41,7 @@ static void clean_up(void)
     if (step != NULL) {
         step();
     }
+    unfinished_abandon();
 }
 
 /* Ends the process from the signal thread, after the clean-up step. `saved` is the exit code of the last upload, or

@@ -10,7 +10,9 @@
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/ownership.h"
+#include "vfs/util/partial.h"
 #include "vfs/util/sync_names.h"
+#include "vfs/util/text_match.h"
 
 #define RECORDS SYNC_FILE_PREFIX "copy"
 
@@ -221,7 +223,8 @@ static bool is_made_by_dust(char *path, const struct path_rules *rules)
     size_t stem;
     enum suffix suffix = path_suffix(path, strlen(path), &stem);
 
-    if (is_directory_of_copies(path) || strcmp(patterns_file_name(path), PARTIAL_NAME) == 0) {
+    if (is_directory_of_copies(path) || strcmp(patterns_file_name(path), PARTIAL_NAME) == 0 ||
+        ends_with(path, PARTIAL_SUFFIX)) {
         return true;
     }
     if (suffix == SUFFIX_NONE || suffix == SUFFIX_JOURNAL || path_has_state(path, strlen(path))) {

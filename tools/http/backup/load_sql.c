@@ -5,9 +5,9 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "tools/common/statement.h"
+#include "tools/common/sql_dump.h"
+#include "tools/common/unistr.h"
 #include "tools/http/backup/load_text.h"
-#include "tools/http/backup/load_unistr.h"
 #include "tools/http/sql/session.h"
 #include "tools/http/util/keywords.h"
 #include "vfs/util/clock.h"
@@ -21,14 +21,6 @@
 
 /* It goes before the first write, so that the log and an archive's history show where a load began. */
 #define LOAD_MARK "/* /db/load */ "
-
-#define VIRTUAL_TABLE_ROW "(type,name,tbl_name,rootpage,sql)VALUES('table',"
-
-static const char create_sequence[] =
-    "CREATE TABLE \"dust load\"(id INTEGER PRIMARY KEY AUTOINCREMENT); DROP TABLE \"dust load\"";
-
-/* Makes every connection read the schema again. */
-static const char touch_schema[] = "CREATE VIEW \"dust load\" AS SELECT 1; DROP VIEW \"dust load\"";
 
 struct load {
     struct session *session;
@@ -111,109 +103,40 @@ static bool run(struct load *l, const char *sql)
     return ok;
 }
 
-/* Checks that the row just written into sqlite_master declares one new virtual table, and that the schema still parses.
- * SQLite does not check a row that is written into sqlite_master, and a bad one would make the whole database
- * unreadable. */
-static bool new_row_is_sound(struct load *l)
+static bool run_for_dump(void *load, const char *sql)
 {
-    sqlite3_stmt *fault = NULL;
-    int rc = statement_start(l->db,
-        "SELECT printf('table %s already exists', old.name) FROM sqlite_master old, sqlite_master new"
-        "    WHERE new.rowid = last_insert_rowid()"
-        "    AND old.rowid <> new.rowid AND old.type <> 'trigger' AND old.name = new.name COLLATE NOCASE "
-        "UNION ALL SELECT 'only a virtual table can be written into sqlite_master, and one at a time; use CREATE'"
-        "    FROM sqlite_master WHERE rowid = last_insert_rowid()"
-        "    AND (changes() <> 1 OR rootpage IS NOT 0 OR (sql LIKE 'CREATE VIRTUAL TABLE %') IS NOT 1)",
-        NULL, &fault);
-
-    if (rc == SQLITE_ROW) {
-        fail(l, (const char *)sqlite3_column_text(fault, 0));
-    } else if (rc != SQLITE_DONE) {
-        fail_as_sqlite_says(l);
-    }
-    sqlite3_finalize(fault);
-    return rc == SQLITE_DONE && run(l, SESSION_PARSE_SCHEMA);
+    return run(load, sql);
 }
 
-/* Runs a dump's INSERT into sqlite_master. A dump declares a virtual table by a row in sqlite_master, and creates and
- * fills its shadow tables itself, which a defensive connection does not allow. Without that defence, sqlite_dbpage
- * could write any page. */
-static bool declare_virtual_table(struct load *l, const char *sql)
+static void fail_for_dump(void *load, const char *why)
 {
-    bool ok;
+    if (why != NULL) {
+        fail(load, why);
+    } else {
+        fail_as_sqlite_says(load);
+    }
+}
+
+/* A dump creates and fills the shadow tables of a virtual table itself, which a defensive connection does not allow.
+ * Without that defence, sqlite_dbpage could write any page. */
+static void allow_shadow_tables(void *load)
+{
+    struct load *l = load;
 
     session_discard(l->session);
     sqlite3_create_module(l->db, "sqlite_dbpage", NULL, NULL);
     sqlite3_db_config(l->db, SQLITE_DBCONFIG_DEFENSIVE, 0, NULL);
-
-    /* The savepoint keeps the row from being committed before it has been checked. */
-    if (!run(l, "SAVEPOINT dust_load") || !run(l, touch_schema)) {
-        return false;
-    }
-    sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 1, NULL);
-    ok = run(l, sql);
-    sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL);
-    return ok && new_row_is_sound(l) && run(l, "RELEASE dust_load");
 }
 
-static bool has_table(struct load *l, const char *name)
-{
-    return sqlite3_table_column_metadata(l->db, "main", name, NULL, NULL, NULL, NULL, NULL, NULL) == SQLITE_OK;
-}
-
-/* Does the statement begin with these words and then this table's name, perhaps in quotes? */
-static bool acts_on(const char *sql, const char *words, const char *table)
-{
-    if (!has_prefix_any_case(sql, words)) {
-        return false;
-    }
-    sql += strlen(words);
-    sql += *sql == '"' || *sql == '\'';
-    return has_prefix_any_case(sql, table) && strchr("\"'(; \r\n", sql[strlen(table)]) != NULL;
-}
-
-/* Makes sure that sqlite_sequence exists. A dump can use sqlite_sequence before any table has caused it to exist. SQL
- * cannot create it by name. */
-static bool need_sequence(struct load *l)
-{
-    return has_table(l, "sqlite_sequence") || run(l, create_sequence);
-}
-
-/* Decides whether the statement fills a table of statistics that this database lacks. Only some builds of SQLite keep
- * and use them. */
-static bool is_unused_statistic(struct load *l, const char *sql)
-{
-    static const char *const tables[] = {"sqlite_stat2", "sqlite_stat3", "sqlite_stat4"};
-
-    for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) {
-        if (acts_on(sql, "INSERT INTO ", tables[i])) {
-            return !has_table(l, tables[i]);
-        }
-    }
-    return false;
-}
-
-/* Runs one statement of the upload, with special handling for those by which a dump writes SQLite's own tables. */
+/* Runs one statement of the upload. */
 static bool run_from_dump(struct load *l, const char *sql)
 {
+    const struct dump_target target = {l->db, l, run_for_dump, fail_for_dump, allow_shadow_tables};
+
     sqlite3_db_config(l->db, SQLITE_DBCONFIG_WRITABLE_SCHEMA, 0, NULL); /* undoes the PRAGMA in any other spelling */
 
-    /* The dump's PRAGMA is skipped, because declare_virtual_table turns the setting on for one statement at a time. */
-    if (has_prefix_any_case(sql, "PRAGMA writable_schema=") || is_unused_statistic(l, sql)) {
-        return true;
-    }
-    if (has_prefix_any_case(sql, "INSERT INTO sqlite_master" VIRTUAL_TABLE_ROW) ||
-        has_prefix_any_case(sql, "INSERT INTO sqlite_schema" VIRTUAL_TABLE_ROW)) {
-        return declare_virtual_table(l, sql);
-    }
-    if (acts_on(sql, "CREATE TABLE IF NOT EXISTS ", "sqlite_sequence") ||
-        acts_on(sql, "CREATE TABLE ", "sqlite_sequence")) {
-        return need_sequence(l);
-    }
-    if (acts_on(sql, "DELETE FROM ", "sqlite_sequence") || acts_on(sql, "INSERT INTO ", "sqlite_sequence")) {
-        return need_sequence(l) && run(l, sql);
-    }
-    return run(l, sql);
+    /* The dump's PRAGMA is skipped, because sql_dump_run turns the setting on for one statement at a time. */
+    return has_prefix_any_case(sql, "PRAGMA writable_schema=") || sql_dump_run(&target, sql);
 }
 
 /* Decides whether the client has gone or the server is stopping. The watchdog looks only at statements that take long,
@@ -239,13 +162,13 @@ static void add_line(struct load_outcome *out, uint64_t line)
 }
 
 /* Runs the upload's statements until the first failure, each with its own time limit. */
-static void run_all(struct load *l, struct reader *in, const struct http_request *r)
+static void run_all(struct load *l, struct sql_reader *in, const struct http_request *r)
 {
     const char *sql = NULL;
     uint64_t line = 1;
     int error;
 
-    while ((error = reader_next(in, &sql)) == 0 && sql != NULL) {
+    while ((error = sql_reader_next(in, &sql)) == 0 && sql != NULL) {
         line = in->line;
         session_limit(l->session, r->server->options.statement_ms);
         if (is_abandoned(l, r)) {
@@ -271,7 +194,7 @@ static void run_all(struct load *l, struct reader *in, const struct http_request
 bool load_sql(struct http_request *r, struct load_outcome *out)
 {
     const struct http_options *options = &r->server->options;
-    struct reader in = {.fd = r->body.fd, .limit = STATEMENT_BYTES};
+    struct sql_reader in = {.fd = r->body.fd, .limit = STATEMENT_BYTES};
     struct load l = {.outcome = out};
 
     if (options->max_body > in.limit) {
@@ -299,7 +222,7 @@ bool load_sql(struct http_request *r, struct load_outcome *out)
     unistr_provide(l.db, false);
     out->last_insert_id = sqlite3_last_insert_rowid(l.db);
     out->rows_affected = sqlite3_changes64(l.db);
-    reader_deinit(&in);
+    sql_reader_deinit(&in);
     session_give(l.session);
     return true;
 }

@@ -4,40 +4,10 @@
 #include <inttypes.h>
 #include <stdio.h>
 #include <string.h>
-#include <unistd.h>
 
-#include "tools/common/utf8.h"
-
-#define UNPACK "; unpack it first, because only gzip is unpacked here"
-#define CONVERT "text in UTF-16; convert it to UTF-8"
-
-/* What the file is instead of SQL, or NULL if its first bytes do not tell. */
-static const char *other_format(int fd)
-{
-    static const struct {
-        off_t offset;
-        const char *magic, *what;
-    } formats[] = {
-        {0, "PK\x03\x04", "a zip file" UNPACK},
-        {0, "\x28\xb5\x2f\xfd", "a zstd file" UNPACK},
-        {0, "\xfd\x37zXZ", "an xz file" UNPACK},
-        {0, "BZh", "a bzip2 file" UNPACK},
-        {257, "ustar", "a tar file" UNPACK},
-        {0, "\xff\xfe", CONVERT},
-        {0, "\xfe\xff", CONVERT},
-        {0, "\x37\x7f\x06", "a write-ahead log; checkpoint its database, and send the database file"},
-    };
-    char found[8];
-
-    for (size_t i = 0; i < sizeof formats / sizeof formats[0]; i++) {
-        size_t n = strlen(formats[i].magic);
-
-        if (pread(fd, found, n, formats[i].offset) == (ssize_t)n && memcmp(found, formats[i].magic, n) == 0) {
-            return formats[i].what;
-        }
-    }
-    return NULL;
-}
+#include "tools/common/other_format.h"
+#include "tools/common/sql_dump.h"
+#include "vfs/util/text_check.h"
 
 /* Explains that the upload is not text, by naming its format if that is known. `line` has a NUL, or else a byte that is
  * not UTF-8. */
@@ -57,17 +27,17 @@ static unsigned refuse_bytes(int fd, uint64_t line, bool is_nul, char error[HTTP
 }
 
 /* Reads all statements, and returns 0 or a status as load_text_check does. */
-static unsigned check(struct reader *in, char error[HTTP_ERROR_MAX])
+static unsigned check(struct sql_reader *in, char error[HTTP_ERROR_MAX])
 {
     const char *sql = NULL;
     bool has_statement = false;
     int problem;
 
-    while ((problem = reader_next(in, &sql)) == 0 && sql != NULL) {
-        size_t n = strlen(sql), valid = utf8_valid_size(sql, n);
+    while ((problem = sql_reader_next(in, &sql)) == 0 && sql != NULL) {
+        struct text_fault fault;
 
-        if (valid != n) {
-            return refuse_bytes(in->fd, in->line + utf8_place(sql, valid).line - 1, false, error);
+        if (!text_check(sql, strlen(sql), in->line, &fault)) {
+            return refuse_bytes(in->fd, fault.line, false, error);
         }
         has_statement = has_statement || *sql != ';';
     }
@@ -84,6 +54,10 @@ static unsigned check(struct reader *in, char error[HTTP_ERROR_MAX])
         snprintf(error, HTTP_ERROR_MAX, "cannot read the upload: %s", strerror(problem));
         return 500;
     }
+    if (sql_dump_ends_with_errors(in->comments)) {
+        snprintf(error, HTTP_ERROR_MAX, DUMP_HAS_ERRORS);
+        return 400;
+    }
     if (!has_statement) {
         snprintf(error, HTTP_ERROR_MAX, "%s. Check the file, and send it with `curl -X POST -T FILE`",
             in->offset == 0 ? "the body is empty"
@@ -95,9 +69,9 @@ static unsigned check(struct reader *in, char error[HTTP_ERROR_MAX])
 
 unsigned load_text_check(int fd, size_t limit, char error[HTTP_ERROR_MAX])
 {
-    struct reader in = {.fd = fd, .limit = limit};
+    struct sql_reader in = {.fd = fd, .limit = limit};
     unsigned status = check(&in, error);
 
-    reader_deinit(&in);
+    sql_reader_deinit(&in);
     return status;
 }

@@ -2,7 +2,7 @@
 #ifndef DUST_TOOLS_HTTP_LOAD_TEXT_H
 #define DUST_TOOLS_HTTP_LOAD_TEXT_H
 
-#include "tools/http/backup/load_reader.h"
+#include "tools/common/sql_reader.h"
 #include "tools/http/core/module.h"
 
 /* Returns 0 if there is a statement, and all statements are UTF-8 and within the limit. Otherwise it returns an HTTP

@@ -5,17 +5,8 @@
 #include <string.h>
 #include <strings.h>
 
+#include "tools/common/sql_blank.h"
 #include "vfs/util/sql_scan.h"
-
-size_t sql_blank_size(const char *sql)
-{
-    const char *p = sql_skip_space(sql);
-
-    while (*p == '\v') {
-        p = sql_skip_space(p + 1);
-    }
-    return (size_t)(p - sql);
-}
 
 /* Skips white space, comments and byte order marks. */
 static const char *skip_space(const char *p)

@@ -17,9 +17,6 @@ enum sql_kind {
     SQL_END,       /* COMMIT or ROLLBACK */
 };
 
-/* The size of the white space and comments at the start. An open comment ends with the text. */
-size_t sql_blank_size(const char *sql);
-
 /* Skips white space, comments and empty statements. */
 const char *sql_skip_blanks(const char *sql);
 

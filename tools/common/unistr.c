@@ -1,4 +1,4 @@
-#include "tools/http/backup/load_unistr.h"
+#include "tools/common/unistr.h"
 
 #include <ctype.h>
 #include <stdlib.h>

@@ -1,7 +1,7 @@
 /* sqlite3_complete decides where a statement ends, but it starts from the beginning at each call. To stay linear, this
  * file skips quotes and comments itself, and asks only at a semicolon that can be the last: the first one, and in a
  * trigger one that follows "; END". */
-#include "tools/http/backup/load_reader.h"
+#include "tools/common/sql_reader.h"
 
 #include <errno.h>
 #include <sqlite3.h>
@@ -11,8 +11,8 @@
 #include <strings.h>
 #include <unistd.h>
 
+#include "tools/common/sql_blank.h"
 #include "tools/common/utf8.h"
-#include "tools/http/util/keywords.h"
 #include "vfs/util/sql_scan.h"
 
 #define FIRST_ROOM ((size_t)256 << 10)
@@ -73,7 +73,7 @@ static char *find_end(char *sql)
 }
 
 /* Moves the waiting text to the front of the buffer, and reads more after it. Returns 0 or an errno. */
-static int refill(struct reader *in, bool *at_end)
+static int refill(struct sql_reader *in, bool *at_end)
 {
     size_t waiting = in->end - in->start;
     ssize_t n;
@@ -120,7 +120,7 @@ static uint64_t count_lines(const char *from, const char *to)
 }
 
 /* Finds the next statement of the file, reading more until it is whole. */
-int reader_next(struct reader *in, const char **sql)
+int sql_reader_next(struct sql_reader *in, const char **sql)
 {
     bool at_end = false;
     int error = 0;
@@ -142,6 +142,7 @@ int reader_next(struct reader *in, const char **sql)
             return EILSEQ;
         }
         if (end != NULL || at_end) {
+            in->comments = in->buffer + in->start;
             *sql = *first != '\0' ? first : NULL;
             in->start = end != NULL ? (size_t)(end - in->buffer) : in->end;
             in->lines_passed = in->line - 1 + count_lines(first, in->buffer + in->start);
@@ -155,7 +156,7 @@ int reader_next(struct reader *in, const char **sql)
     return error;
 }
 
-void reader_deinit(struct reader *in)
+void sql_reader_deinit(struct sql_reader *in)
 {
     free(in->buffer);
 }

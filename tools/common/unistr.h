@@ -1,7 +1,7 @@
-/* load_unistr - the SQL function unistr(), for a SQLite that is older than 3.50. The sqlite3 shell has used it since
+/* unistr - the SQL function unistr(), for a SQLite that is older than 3.50. The sqlite3 shell has used it since
  * then to dump text with control characters. */
-#ifndef DUST_TOOLS_HTTP_LOAD_UNISTR_H
-#define DUST_TOOLS_HTTP_LOAD_UNISTR_H
+#ifndef DUST_TOOLS_COMMON_UNISTR_H
+#define DUST_TOOLS_COMMON_UNISTR_H
 
 #include <sqlite3.h>
 #include <stdbool.h>
