@@ -178,3 +178,11 @@ def test_tls(box):
             pass
     other_key = certificate(box, "other")[1]
     assert "do not match" in refusal(box, "--http", "127.0.0.1:0", "--http-cert", cert, "--http-key", other_key)
+
+
+def test_an_accent_may_be_stored_apart_from_its_letter(box):
+    users = users_file(box, [{"username": "zoe\u0308", "password": "gru\u0308n", "perms": ["all"]}])
+    server = Server(box, flags=users, login="zoe\u0308:gru\u0308n").up()
+    for login, status in [("zo\u00eb:gr\u00fcn", 200), ("zoe\u0308:gru\u0308n", 200), ("zoe:grun", 401),
+                          ("zo\u00eb:gr\u00fcn\0more", 401)]:
+        assert server.get("/status", login=login).status == status

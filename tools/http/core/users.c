@@ -14,6 +14,7 @@
 #include "vfs/util/text_check.h"
 
 #define DIGEST_SIZE 32
+#define NORMALIZED_MAX 1024
 #define PROBLEM_MAX 400
 #define DEPTH_MAX 32
 #define PERMISSIONS                                                                                                    \
@@ -85,6 +86,23 @@ static bool read_permissions(const struct json_value *list, unsigned *permission
     return true;
 }
 
+/* Hashes a login in Unicode's composed form, as RFC 7617 asks, because an editor may store a letter and its accent apart.
+ * Bytes that have no such form are hashed as they are. Returns GnuTLS's code. */
+static int hash_login(const char *login, size_t size, unsigned char digest[DIGEST_SIZE])
+{
+    gnutls_datum_t composed = {0};
+    struct text_fault fault;
+    int rv;
+
+    if (size > NORMALIZED_MAX || !text_check(login, size, 1, &fault) ||
+        gnutls_utf8_password_normalize((const unsigned char *)login, (unsigned)size, &composed, 0) != 0) {
+        return gnutls_hash_fast(GNUTLS_DIG_SHA256, login, size, digest);
+    }
+    rv = gnutls_hash_fast(GNUTLS_DIG_SHA256, composed.data, composed.size, digest);
+    gnutls_free(composed.data);
+    return rv;
+}
+
 /* Checks one entry of the users file, and adds it to the list. */
 static bool add_user(struct users *users, const struct json_value *entry, char problem[PROBLEM_MAX])
 {
@@ -117,7 +135,7 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
     if (asprintf(&login, "%s:%s", name, password) < 0) {
         return false;
     }
-    rv = gnutls_hash_fast(GNUTLS_DIG_SHA256, login, strlen(login), user->digest);
+    rv = hash_login(login, strlen(login), user->digest);
     free(login);
     users->n++;
     user->permissions = LOGGED_IN;
@@ -237,7 +255,7 @@ static bool digest_of_login(const char *authorization, unsigned char digest[DIGE
     if (gnutls_base64_decode2(&encoded, &login) != 0) {
         return false;
     }
-    rv = gnutls_hash_fast(GNUTLS_DIG_SHA256, login.data, login.size, digest);
+    rv = hash_login((const char *)login.data, login.size, digest);
     gnutls_free(login.data);
     return rv == 0;
 }
