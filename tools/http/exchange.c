@@ -204,7 +204,7 @@ enum MHD_Result exchange_step(void *server, struct MHD_Connection *connection, c
     struct server *s = server;
     size_t n = *size;
 
-    (void)connection, (void)version;
+    (void)connection;
     if (x == NULL) {
         return MHD_NO;
     }
@@ -214,6 +214,7 @@ enum MHD_Result exchange_step(void *server, struct MHD_Connection *connection, c
         x->has_headers = true;
         x->request.path = without_host(path);
         x->request.method = method;
+        x->request.is_http_1_0 = strcmp(version, MHD_HTTP_VERSION_1_0) == 0;
         atomic_fetch_add(&s->stats.in_flight, 1);
         return take_headers(x);
     }

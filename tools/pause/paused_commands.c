@@ -19,6 +19,7 @@
 #include "tools/dust/flag_table.h"
 #include "tools/dust/ready.h"
 #include "tools/dust/saved_owners.h"
+#include "tools/dust/unfinished.h"
 #include "tools/file_replication/overlap.h"
 #include "tools/pause/left_databases.h"
 #include "tools/pause/paused_directory.h"
@@ -149,7 +150,7 @@ static int copy_directory(const char *directory, const char *given)
     }
     snprintf(dest, sizeof dest, "%.*s", length, given);
     snprintf(c.to, sizeof c.to, "%s.partial", dest);
-    if (overlap_check_backup(first_database_named(directory, first), dest, &e) != DUST_OK) {
+    if (overlap_check_backup(first_database_named(directory, first), unfinished_destination(given), &e) != DUST_OK) {
         return complain(EXIT_FAILED, "%s", e.text);
     }
     if (access(dest, F_OK) == 0 || mkdir(c.to, S_IRWXU) != 0) {
