@@ -27,7 +27,7 @@ struct conn;
 /* The named locks that the connection has or waits for (ext/sql/lock_functions.h). */
 struct conn_locks {
     struct connection_lock *first;
-    struct dfile *file;          /* through which they were taken; NULL: there are none */
+    struct dfile *file; /* through which they were taken; NULL: there are none */
     void (*end)(struct conn *c); /* is called when that file closes */
 };
 
@@ -36,19 +36,19 @@ struct conn {
     struct sqlite_lib *lib;
     sqlite3 *db;
     struct dfile *files;
-    bool end_told;                 /* dust will hear of its end (functions.c) */
-    bool set_up;                   /* dust's functions and tables are registered on it */
-    bool is_admin;                 /* it has dust's powers (admin.h) */
-    bool hooked;                   /* the trace hook has been set by us (somebody may have replaced it since) */
-    void *writer;                  /* the statement that is writing, between its STMT and PROFILE events */
-    void *locker;                  /* likewise, the query that has asked for the write lock (transactions=immediate) */
-    void *unguarded;               /* likewise, the statement that may read uncommitted pages (queries.h) */
-    void *release;                 /* likewise, one that may be a RELEASE */
-    void *interrupted;             /* likewise, the query whose wait for a commit has failed (queries.h) */
-    void *answering;               /* likewise, the statement that waits if it changes nothing (answers.h) */
-    void *offered;                 /* likewise, the query that may be compared instead of waiting (early_rows.h) */
+    bool end_told;    /* dust will hear of its end (functions.c) */
+    bool set_up;      /* dust's functions and tables are registered on it */
+    bool is_admin;    /* it has dust's powers (admin.h) */
+    bool hooked;      /* the trace hook has been set by us (somebody may have replaced it since) */
+    void *writer;     /* the statement that is writing, between its STMT and PROFILE events */
+    void *locker;     /* likewise, the query that has asked for the write lock (transactions=immediate) */
+    void *unguarded;  /* likewise, the statement that may read uncommitted pages (queries.h) */
+    void *release;    /* likewise, one that may be a RELEASE */
+    void *interrupted; /* likewise, the query whose wait for a commit has failed (queries.h) */
+    void *answering;   /* likewise, the statement that waits if it changes nothing (answers.h) */
+    void *offered;     /* likewise, the query that may be compared instead of waiting (early_rows.h) */
     struct early_rows *early_rows; /* NULL until it is needed */
-    int total_changes;             /* of the connection, when `answering` began */
+    int total_changes; /* of the connection, when `answering` began */
     enum second_run second_run;
     struct program_trace program_trace;
     struct conn_locks locks;
@@ -58,12 +58,12 @@ struct conn {
     struct reads *reads;       /* of the transaction, with transactions=auto (auto_mode.c); NULL until it is needed */
     void *in_transaction;      /* the last statement, until it ends, if it began inside a transaction */
     bool retries_by_savepoint; /* with has_lost: the statement that failed was a RELEASE */
-    bool has_gone_on;          /* with has_lost: a statement other than COMMIT has run since */
-    bool rollback_due;         /* the last statement has reported a rollback: a ROLLBACK may follow */
-    bool savepoint_due;        /* a failed RELEASE has left its savepoint (savepoint.h) */
-    bool inside;               /* one of our own nested statements is running */
-    bool maybe_exclusive;      /* a dust file may have been opened so: see end_modes */
-    int saved_timeout;         /* busy timeout taken away for one statement, in ms; -1: none */
+    bool has_gone_on; /* with has_lost: a statement other than COMMIT has run since */
+    bool rollback_due; /* the last statement has reported a rollback: a ROLLBACK may follow */
+    bool savepoint_due; /* a failed RELEASE has left its savepoint (savepoint.h) */
+    bool inside;      /* one of our own nested statements is running */
+    bool maybe_exclusive; /* a dust file may have been opened so: see end_modes */
+    int saved_timeout; /* busy timeout taken away for one statement, in ms; -1: none */
 };
 
 /* Get the connection's, made if need be; NULL without memory. */

@@ -348,8 +348,7 @@ static int use_shared_log(struct recovery *r, const struct database_content *con
         (void)label_load(data_dir(dir, PATH_SIZE + 16, r->src), &label, NULL);
         label.id = r->listing->id;
     }
-    rv = salvage_database(
-        r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->forgives_log, &r->found, e);
+    rv = salvage_database(r->log->db, r->db, r->listing != NULL ? &label : NULL, &r->self, r->forgives_log, &r->found, e);
     if (rv == DUST_OK && r->found.has_gap && r->found.head.n_pages != 0) {
         return DUST_OK; /* after a gap, the catalog does not know the database's newest version */
     }

@@ -19,8 +19,7 @@
 #define LINE_LEN (PREFIX_LEN + 2 * KEY_BYTES)
 #define FILE_MAX 4096
 
-#define COMMENT                                                                                                        \
-    "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n"
+#define COMMENT "# dust: the keys of this member's cluster. The first encrypts outgoing messages; any of them can decrypt.\n"
 /* In lower case, as key_text_clean leaves it. */
 #define LOCAL_COMMENT "# dust: a local key, for loopback addresses only\n"
 
@@ -52,8 +51,7 @@ static bool parse_line(const char *line, size_t n, uint8_t secret[KEY_BYTES])
     size_t got;
 
     return n == LINE_LEN && memcmp(line, PREFIX, PREFIX_LEN) == 0 &&
-           sodium_hex2bin(secret, KEY_BYTES, line + PREFIX_LEN, 2 * KEY_BYTES, NULL, &got, NULL) == 0 &&
-           got == KEY_BYTES;
+           sodium_hex2bin(secret, KEY_BYTES, line + PREFIX_LEN, 2 * KEY_BYTES, NULL, &got, NULL) == 0 && got == KEY_BYTES;
 }
 
 static int add(struct keys *k, const uint8_t secret[KEY_BYTES], const char *name, struct err *e)
@@ -145,8 +143,7 @@ static int read_variable(struct keys *out, struct err *e)
     int rv;
 
     if (n == 0 || n > FILE_MAX) {
-        return err_set(
-            e, DUST_MISUSE, "DUST_KEY is %s: set it to what `dust key` prints", n == 0 ? "empty" : "too long");
+        return err_set(e, DUST_MISUSE, "DUST_KEY is %s: set it to what `dust key` prints", n == 0 ? "empty" : "too long");
     }
     memcpy(text, value, n + 1);
     rv = keys_parse(text, key_text_clean(text, n), "DUST_KEY", out, e);
@@ -187,7 +184,8 @@ int keys_read(const char *path, struct keys *out, struct err *e)
     }
     if (stat(path, &st) == 0 && (st.st_mode & (S_IROTH | S_IWOTH | S_IWGRP)) != 0 && !is_on_read_only_mount(path)) {
         return err_set(e, DUST_REFUSED,
-            "keyfile: %s is not private: %s. Run chmod 600 %s, and consider replacing the key", smallfile_shown(path),
+            "keyfile: %s is not private: %s. Run chmod 600 %s, and consider replacing the key",
+            smallfile_shown(path),
             (st.st_mode & S_IROTH) != 0 ? "every user on this machine can read it" : "other users can modify it",
             smallfile_shown(path));
     }

@@ -6,8 +6,7 @@
 void sqltext_add(struct sqltext *t, const char *sql)
 {
     static const char cut[] = " /* cut */";
-    const size_t room =
-        SQL_TEXT_MAX - sizeof cut; /* for statements; behind them there is room for a newline and `cut` */
+    const size_t room = SQL_TEXT_MAX - sizeof cut; /* for statements; behind them there is room for a newline and `cut` */
     size_t n = strlen(sql), from = t->len + (t->len != 0);
 
     if (t->cut || (t->text == NULL && (t->text = malloc(SQL_TEXT_MAX)) == NULL)) {
