@@ -88,17 +88,25 @@ class Handler(QuietHandler):
         key = urllib.parse.unquote(url.path).split("/", 1 if bucket_is_in_host else 2)[-1]
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
         s3.requests.append((self.command, key, self.headers))
+        query = dict(urllib.parse.parse_qsl(url.query))
         fault = self.refusal(body) or s3.fault(self.command, key)
+        if "list-type" in query:
+            s3.before_listing(query)
         if isinstance(fault, tuple):
             return self.error(*fault)
         with s3.lock:
-            status, answer = self.carry_out(key, body, dict(urllib.parse.parse_qsl(url.query)))
+            status, answer = self.carry_out(key, body, query)
         if callable(fault):
             fault()
         if fault == "lose the reply":
             self.close_connection = True
         elif status >= 400:
             self.error(status, answer)
+        elif fault == "cut unnoticed":  # as by a proxy that sets the length itself
+            self.reply(status, answer[:len(answer) // 3])
+        elif fault == "cut":
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(answer) + 1, answer[:-1]))
+            self.close_connection = True
         else:
             self.reply(status, answer)
 
@@ -125,13 +133,22 @@ class Handler(QuietHandler):
 
 class Cold(bytes):
     """An object that a lifecycle rule has moved to cold storage."""
+    listed_as = "GLACIER"
+
+
+class Tiered(Cold):
+    """One in an archive tier of Intelligent-Tiering, which its listing does not show."""
+    listed_as = "INTELLIGENT_TIERING"
 
 
 def listing(keys, is_truncated, token, objects=()):
     sizes = {key: f"<Size>{len(objects[key])}</Size>" for key in keys if key in objects}
     for key in sizes:
-        sizes[key] += f"<StorageClass>{'GLACIER' if isinstance(objects[key], Cold) else 'STANDARD'}</StorageClass>"
-    contents = "".join(f"<Contents><Key>{escape(key)}</Key>{sizes.get(key, '')}</Contents>" for key in keys)
+        sizes[key] += f"<StorageClass>{getattr(objects[key], 'listed_as', 'STANDARD')}</StorageClass>"
+    folders = [key for key in keys if key.endswith("/")]
+    contents = "".join(f"<Contents><Key>{escape(key)}</Key>{sizes.get(key, '')}</Contents>"
+                       for key in keys if key not in folders)
+    contents += "".join(f"<CommonPrefixes><Prefix>{escape(key)}</Prefix></CommonPrefixes>" for key in folders)
     more = f"<NextContinuationToken>{escape(token)}</NextContinuationToken>" if token else ""
     return (f"<ListBucketResult><IsTruncated>{str(is_truncated).lower()}</IsTruncated>{more}{contents}"
             "</ListBucketResult>").encode()
@@ -162,8 +179,10 @@ class HeldRequest:
 
 
 class FakeS3(LoopbackServer):
-    """`fault(method, key)` may block, or return (status, code) or "lose the reply" or a function to call
-    afterwards. `conditions` says what becomes of If-None-Match: "honoured", "ignored" or "refused". `markers` are the
+    """`fault(method, key)` may block, or return (status, code) or "lose the reply", "cut", "cut unnoticed" or a
+    function to call afterwards. `before_listing(query)` may block too.
+
+    `conditions` says what becomes of If-None-Match: "honoured", "ignored" or "refused". `markers` are the
     keys of deleted objects that take up room in a listing, as in a bucket with versions. If `accounts` is set, to
     {id: (secret, token)}, signatures are checked."""
 
@@ -179,7 +198,12 @@ class FakeS3(LoopbackServer):
     def page(self, query):
         """The keys, whether more follow, and the token for those."""
         after = query.get("continuation-token", "").removeprefix(TOKEN) or query.get("start-after", "")
-        keys = sorted(k for k in self.markers.union(self.objects) if k.startswith(query["prefix"]) and k > after)
+        prefix = query["prefix"]
+        keys = sorted(k for k in self.markers.union(self.objects) if k.startswith(prefix) and k > after)
+        if "delimiter" in query:
+            names = {prefix + "".join(k.removeprefix(prefix).partition("/")[:2]) for k in keys if k in self.objects}
+            keys = sorted(names - {after})
+            return keys[:PAGE], len(keys) > PAGE, len(keys) > PAGE and TOKEN + keys[PAGE - 1]
         is_truncated = len(keys) > PAGE
         return [k for k in keys[:PAGE] if k in self.objects], is_truncated, is_truncated and TOKEN + keys[PAGE - 1]
 
@@ -189,6 +213,7 @@ class FakeS3(LoopbackServer):
 
     def heal(self):
         self.fault = lambda method, key: None
+        self.before_listing = lambda query: None
 
     def hold(self, part, method="PUT"):
         """Holds up the next such request."""

@@ -56,7 +56,7 @@ def test_a_faulty_listing_is_an_error(fake_s3, page, fault):
 ])
 def test_another_web_server_is_not_an_empty_bucket(fake_s3, answer):
     fake_s3.fault = lambda method, key: answer
-    said = refused("verify", URL)
+    said = refused("verify", URL, "--timeout", "200")
     assert "names an S3 server" in said and "no archive" not in said
 
 

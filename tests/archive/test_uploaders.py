@@ -240,7 +240,7 @@ def test_another_cluster_is_refused_and_goes_on_serving(box, url):
     assert snapshot_of(url) == before and values(box, url + "-own") == [1]
 
     os.remove(folder_of(url) / "clusters/0001")
-    assert "not known whose archive" in refused("archive", b.path, "--to", url)
+    assert "belongs to another cluster" in refused("archive", b.path, "--to", url)
     assert objects(url) == sorted(before)[:-1]
 
 

@@ -31,6 +31,8 @@ static void read_xml(const uint8_t *data, size_t size)
     struct s3_reply reply = {copy, copy + size};
 
     s3_reply_is_listing(reply);
+    s3_reply_is_cut_listing(reply);
+    s3_reply_classify(reply);
     s3_reply_problem(reply, "secret", code, problem);
     check(strchr(problem, '\n') == NULL);
     for (const char *before = reply.at; s3_reply_next(&reply, "Key", key, sizeof key); before = reply.at) {

@@ -5,8 +5,12 @@
 #include <string.h>
 
 #include "tools/archive/aws/authorities.h"
+#include "vfs/util/clock.h"
 
 #define CONNECT_MS 5000L
+#define CONNECT_DOUBLINGS_MAX 2U /* more would only delay the end of an outage */
+#define STALL_DOUBLINGS_MAX 6U
+#define DOUBLINGS_LAST_MS 600000U
 #define STALL_SECONDS 10L /* at less than STALL_BYTES a second */
 #define STALL_BYTES 256L
 #define POLL_MS 50
@@ -130,15 +134,41 @@ int exchange_rewind(void *sent, curl_off_t offset, int origin)
 
 /* ---- the request ---- */
 
+/* Gives libcurl the time-outs. They are back at their first values once the server has been quick for a while. */
+static void set_timeouts(struct web_client *c)
+{
+    unsigned for_connect;
+
+    if (clock_ms() - c->slow_ms > DOUBLINGS_LAST_MS) {
+        c->doublings = 0;
+    }
+    for_connect = c->doublings < CONNECT_DOUBLINGS_MAX ? c->doublings : CONNECT_DOUBLINGS_MAX;
+    curl_easy_setopt(c->curl, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS << for_connect);
+    curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_LIMIT, STALL_BYTES);
+    curl_easy_setopt(c->curl, CURLOPT_LOW_SPEED_TIME, STALL_SECONDS << c->doublings);
+}
+
+/* Doubles the time-outs after one has run out, so that a slow server gets its answer through in the end. */
+static void adapt_timeouts(struct web_client *c, CURLcode result, uint64_t begun_ms)
+{
+    long bytes_sent = 0;
+
+    curl_easy_getinfo(c->curl, CURLINFO_REQUEST_SIZE, &bytes_sent);
+    if (result == CURLE_OPERATION_TIMEDOUT &&
+        c->doublings < (bytes_sent != 0 ? STALL_DOUBLINGS_MAX : CONNECT_DOUBLINGS_MAX)) {
+        c->doublings++;
+    }
+    if (result == CURLE_OPERATION_TIMEDOUT || clock_ms() - begun_ms >= CONNECT_MS) {
+        c->slow_ms = clock_ms();
+    }
+}
+
 static void set_connection_options(CURL *curl, const struct aws_endpoint *p)
 {
     curl_easy_setopt(curl, CURLOPT_USERAGENT, "dust");
     curl_easy_setopt(curl, CURLOPT_NOSIGNAL, 1L);
     curl_easy_setopt(curl, CURLOPT_HTTP_VERSION, (long)CURL_HTTP_VERSION_1_1);
     curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L); /* as it was signed */
-    curl_easy_setopt(curl, CURLOPT_CONNECTTIMEOUT_MS, CONNECT_MS);
-    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_LIMIT, STALL_BYTES);
-    curl_easy_setopt(curl, CURLOPT_LOW_SPEED_TIME, STALL_SECONDS);
     curl_easy_setopt(curl, CURLOPT_BUFFERSIZE, 256L << 10);
     if (p->avoids_proxy) {
         curl_easy_setopt(curl, CURLOPT_PROXY, "");
@@ -246,13 +276,16 @@ int exchange_run(struct web_client *c, struct exchange *x, struct err *e)
     if (!web_client_open(c) || !buffer_reserve(&c->reply, 0) || !make_url(x, &url) || !make_headers(x, &headers)) {
         rv = out_of_memory(e);
     } else {
+        uint64_t begun_ms = clock_ms();
         CURLcode result;
 
+        set_timeouts(c);
         set_connection_options(c->curl, x->endpoint);
         set_request_options(c->curl, &t);
         curl_easy_setopt(c->curl, CURLOPT_URL, (const char *)url.data);
         curl_easy_setopt(c->curl, CURLOPT_HTTPHEADER, headers);
         result = web_client_perform(c, is_set, x->cancelled);
+        adapt_timeouts(c, result, begun_ms);
         curl_easy_getinfo(c->curl, CURLINFO_RESPONSE_CODE, &x->status);
         /* A server may hang up after it has refused a body. */
         if (result != CURLE_OK && !t.is_cut && (x->body == NULL || x->status < 400)) {

@@ -14,6 +14,8 @@ struct web_client {
     CURLM *multi;
     CURL *curl;
     struct buffer reply; /* the body of the last reply that was not an object */
+    unsigned doublings;  /* of the time-outs */
+    uint64_t slow_ms;    /* when a request last needed more than the first time-outs allow */
 };
 
 struct exchange_header {

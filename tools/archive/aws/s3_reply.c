@@ -97,7 +97,29 @@ void s3_reply_problem(struct s3_reply r, const char *secret, char code[S3_CODE_M
     }
 }
 
+enum s3_body s3_reply_classify(struct s3_reply r)
+{
+    /* A server may send spaces to keep the connection open while it works. */
+    while (r.at < r.end && (unsigned char)*r.at <= ' ') {
+        r.at++;
+    }
+
+    /* No object of an archive begins like a document. */
+    if (r.at == r.end || *r.at != '<') {
+        return S3_BODY_PLAIN;
+    }
+    if (find(r, "<Error") != NULL) {
+        return S3_BODY_ERROR;
+    }
+    return find(r, "<html") != NULL || find(r, "<HTML") != NULL ? S3_BODY_WEB_PAGE : S3_BODY_PLAIN;
+}
+
 bool s3_reply_is_listing(struct s3_reply r)
 {
     return find(r, "</ListBucketResult>") != NULL;
+}
+
+bool s3_reply_is_cut_listing(struct s3_reply r)
+{
+    return !s3_reply_is_listing(r) && (find(r, "<ListBucketResult") != NULL || find(r, "</") == NULL);
 }

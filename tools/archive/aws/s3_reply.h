@@ -28,7 +28,20 @@ bool s3_reply_find(struct s3_reply r, const char *element, char *out, size_t siz
  * beginning of `secret`, which may be empty, is left out. */
 void s3_reply_problem(struct s3_reply r, const char *secret, char code[S3_CODE_MAX], char problem[S3_PROBLEM_MAX]);
 
+/* What a body says about a request, whatever the status is. */
+enum s3_body {
+    S3_BODY_PLAIN,       /* nothing, an object, or a result */
+    S3_BODY_ERROR,       /* an error document */
+    S3_BODY_CUT_LISTING, /* only where a listing was asked for, by s3_reply_is_cut_listing */
+    S3_BODY_WEB_PAGE,
+};
+
+enum s3_body s3_reply_classify(struct s3_reply r);
+
 /* Is it a listing, up to its end? */
 bool s3_reply_is_listing(struct s3_reply r);
+
+/* Could it be the beginning of one? */
+bool s3_reply_is_cut_listing(struct s3_reply r);
 
 #endif

@@ -5,6 +5,9 @@
 #include <stdio.h>
 #include <stdlib.h>
 
+#define FIRST_WINDOW 64U
+#define WINDOW_GROWTH 16U
+
 int archive_open(struct archive *a, const char *url, const struct keys *keys, const atomic_bool *cancelled,
     struct retries retries, struct err *e)
 {
@@ -39,24 +42,41 @@ static int check_cluster(const struct archive *a, const struct name *name, const
                : err_set(e, DUST_CORRUPT, "%s is from the archive of another cluster", name->text);
 }
 
+/* Decodes what was fetched: the whole object, or only its header if `body` is NULL. */
+static int decode(struct archive *a, const struct name *name, struct header *h, struct buffer *body, struct err *e)
+{
+    return body != NULL ? object_decode(&a->codec, name->text, &a->stored, h, body, e)
+                        : object_decode_header(&a->codec, name->text, &a->stored, h, e);
+}
+
+static int fetch(struct archive *a, const struct name *name, struct header *h, struct buffer *body, struct err *e)
+{
+    size_t limit = body != NULL ? OBJECT_SIZE_MAX + 1 : OBJECT_HEADER_SIZE;
+    int rv = target_get(a->target, name->text, limit, &a->stored, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    rv = decode(a, name, h, body, e);
+
+    /* Callers act on damage, so rule out that the fault was on the way. */
+    if (rv == DUST_CORRUPT && !target_is_directory(a->target)) {
+        rv = target_get_whole(a->target, name->text, limit, &a->stored, e);
+        if (rv == DUST_OK) {
+            rv = decode(a, name, h, body, e);
+        }
+    }
+    return rv == DUST_OK ? check_cluster(a, name, h, e) : rv;
+}
+
 int archive_get(struct archive *a, struct name name, struct header *h, struct buffer *body, struct err *e)
 {
-    int rv = target_get(a->target, name.text, OBJECT_SIZE_MAX + 1, &a->stored, e);
-
-    if (rv == DUST_OK) {
-        rv = object_decode(&a->codec, name.text, &a->stored, h, body != NULL ? body : &a->unused, e);
-    }
-    return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
+    return fetch(a, &name, h, body != NULL ? body : &a->unused, e);
 }
 
 int archive_get_header(struct archive *a, struct name name, struct header *h, struct err *e)
 {
-    int rv = target_get(a->target, name.text, OBJECT_HEADER_SIZE, &a->stored, e);
-
-    if (rv == DUST_OK) {
-        rv = object_decode_header(&a->codec, name.text, &a->stored, h, e);
-    }
-    return rv == DUST_OK ? check_cluster(a, &name, h, e) : rv;
+    return fetch(a, &name, h, NULL, e);
 }
 
 int archive_get_listed_header(struct archive *a, struct name name, uint64_t size, struct header *h, struct err *e)
@@ -149,6 +169,27 @@ static bool on_generation(void *ctx, const char *name, uint64_t size)
     return !name_read_cluster(name, &number) || add_number(ctx, number);
 }
 
+/* Adds the number of a folder to the list in its place, unless it is there. */
+static bool on_folder(void *ctx, const char *name, uint64_t size)
+{
+    struct listing *l = ctx;
+    struct numbers *list = l->numbers;
+    uint64_t number;
+    size_t place;
+
+    (void)size;
+    if (!name_read_cluster(name, &number) || numbers_contain(list, number)) {
+        return true;
+    }
+    place = numbers_up_to(list, number);
+    if (!add_number(l, number)) {
+        return false;
+    }
+    memmove(list->at + place + 1, list->at + place, (list->n - 1 - place) * sizeof *list->at);
+    list->at[place] = number;
+    return true;
+}
+
 static bool on_log(void *ctx, const char *name, uint64_t size)
 {
     struct listing *l = ctx;
@@ -198,6 +239,14 @@ int archive_list_generations(struct archive *a, struct numbers *out, struct err 
     return list(a, "clusters", "", on_generation, (struct listing){.numbers = out}, e);
 }
 
+int archive_list_folders(struct archive *a, struct numbers *out, struct err *e)
+{
+    struct listing l = {.numbers = out};
+    int rv = target_list_folders(a->target, on_folder, &l, e);
+
+    return rv == DUST_OK && l.is_incomplete ? out_of_memory(e) : rv;
+}
+
 int archive_list_log(struct archive *a, uint64_t first, uint64_t last, size_t limit, struct numbers *out, struct err *e)
 {
     struct name folder = name_in_generation(a->generation.number, "log");
@@ -205,6 +254,21 @@ int archive_list_log(struct archive *a, uint64_t first, uint64_t last, size_t li
 
     return list(a, folder.text, first != 0 ? name_without_folder(&before) : "", on_log,
         (struct listing){.numbers = out, .last = last, .limit = limit}, e);
+}
+
+int archive_find_log_start(struct archive *a, uint64_t index, uint64_t *first, struct err *e)
+{
+    struct numbers found = {.at = NULL};
+    int rv = DUST_OK;
+
+    /* A listing cannot go backwards, so it begins earlier and earlier. */
+    for (uint64_t window = FIRST_WINDOW; rv == DUST_OK && found.n == 0 && window < index && window <= UINT32_MAX;
+         window *= WINDOW_GROWTH) {
+        rv = archive_list_log(a, index - window, index, 1, &found, e);
+    }
+    *first = found.n != 0 ? found.at[0] : 0;
+    numbers_free(&found);
+    return rv;
 }
 
 int archive_list_snapshots(struct archive *a, struct snapshot_list *out, struct err *e)

@@ -74,7 +74,15 @@ struct snapshot_list {
 void snapshot_list_free(struct snapshot_list *list);
 const struct listed_snapshot *snapshot_list_find(const struct snapshot_list *list, const struct snapshot_id *id);
 
+/* The generations that have their object in clusters/. generations_list finds the others too. */
 int archive_list_generations(struct archive *a, struct numbers *out, struct err *e);
+
+/* Adds the folders that are named like a generation, each in its place and once. They may hold nothing of an archive. */
+int archive_list_folders(struct archive *a, struct numbers *out, struct err *e);
+
+/* Gives a name shortly before the log object that holds the index, or that one's, or 0. A listing that begins there does
+ * not pass over what has expired, which takes minutes in a bucket that keeps a marker for each deleted object. */
+int archive_find_log_start(struct archive *a, uint64_t index, uint64_t *first, struct err *e);
 
 /* The log objects whose names are from `first` to `last`, but at most `limit`. */
 int archive_list_log(

@@ -10,6 +10,7 @@ struct catalog {
     bool has_expired;                      /* the log does not begin with its start any more */
     uint64_t oldest;                       /* the index of the oldest snapshot that is kept, if it has */
     struct header latest;                  /* valid if there is no latest_error */
+    uint64_t reach;                        /* the objects outside the log show that it has come this far */
     struct err latest_error, oldest_error; /* the code is DUST_OK if the object is sound */
 };
 

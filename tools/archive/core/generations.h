@@ -4,7 +4,7 @@
 
 #include "tools/archive/core/log_tail.h"
 
-/* Lists them, including a last one that has lost its object in clusters/. */
+/* Lists them, including those that have lost their object in clusters/. `out` is empty before. */
 int generations_list(struct archive *a, struct numbers *out, struct err *e);
 
 /* The same for a reader. DUST_NOTFOUND: there is no archive. */
@@ -12,6 +12,13 @@ int generations_require(struct archive *a, struct numbers *out, struct err *e);
 
 /* What its object in clusters/ says. */
 struct generation generation_described_by(unsigned number, const struct header *h);
+
+/* The reverse. */
+struct header generation_description(const struct generation *g, uint64_t member);
+
+/* Like generation_enter, for one that has lost that object. An early one of its others gives the cluster, the key, and a
+ * time by which it had begun. */
+int generation_identify(struct archive *a, unsigned number, struct err *e);
 
 /* Makes it the archive's generation, and checks the key. After a failure it is still chosen, but for any cluster. */
 int generation_enter(struct archive *a, unsigned number, struct err *e);

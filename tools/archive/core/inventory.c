@@ -167,3 +167,19 @@ int inventory_check(struct archive *a, struct inventory *v, const struct manifes
     }
     return name_first_fault(v, m, e);
 }
+
+int inventory_read_in_turn(struct archive *a, const struct inventory *v, size_t count, size_t *turn, struct err *e)
+{
+    for (size_t passed = 0; passed < v->n && count != 0; passed++) {
+        const struct stored_piece *piece = &v->at[*turn % v->n];
+        struct header h;
+        int rv = piece->is_needed ? archive_get_listed_header(a, piece->name, piece->size, &h, e) : DUST_OK;
+
+        if (rv != DUST_OK) {
+            return rv;
+        }
+        count -= piece->is_needed;
+        ++*turn;
+    }
+    return DUST_OK;
+}

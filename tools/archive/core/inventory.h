@@ -40,4 +40,8 @@ int inventory_find_damage(struct archive *a, struct inventory *v, const struct m
 /* DUST_CORRUPT: a piece of the snapshot is missing or has the wrong size. */
 int inventory_check(struct archive *a, struct inventory *v, const struct manifest *m, struct err *e);
 
+/* Reads the headers of `count` of the pieces that are needed, in a circle from the one at *turn, and moves *turn past the
+ * sound ones. */
+int inventory_read_in_turn(struct archive *a, const struct inventory *v, size_t count, size_t *turn, struct err *e);
+
 #endif

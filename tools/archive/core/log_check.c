@@ -7,11 +7,10 @@
 #include "tools/archive/core/log_check.h"
 
 #include <inttypes.h>
+#include <sodium.h>
 
 #include "tools/archive/core/catalog.h"
 
-#define FIRST_WINDOW 256U /* how many indexes before the snapshot the first listing begins */
-#define WINDOW_GROWTH 64U
 #define UNTALLIED_READS_MAX 64U
 
 struct check {
@@ -46,36 +45,33 @@ static bool add_object(void *ctx, const char *text, uint64_t size)
     if (name <= c->index) {
         c->names.n = c->totals.n = 0; /* the earlier ones are not needed */
     } else if (c->names.n == 0) {
-        return false; /* the listing began too late */
+        return false; /* the object that holds the index is missing */
     }
     c->is_incomplete = !numbers_add(&c->totals, total_before(c, c->names.n) + size) || !numbers_add(&c->names, name);
     return !c->is_incomplete;
 }
 
-/* Lists the log from the object that holds the index on. A listing cannot go backwards, so it begins earlier and
- * earlier until it finds the object that holds the index. */
+/* Lists the log from the object that holds the index on. */
 static int list_objects(struct check *c, struct err *e)
 {
     unsigned number = c->archive->generation.number;
-    struct name folder = name_in_generation(number, "log");
+    struct name folder = name_in_generation(number, "log"), after;
+    uint64_t first;
+    int rv = archive_find_log_start(c->archive, c->index, &first, e);
 
-    for (uint64_t window = FIRST_WINDOW;; window *= WINDOW_GROWTH) {
-        bool is_whole = window > c->index || window > UINT32_MAX;
-        struct name after = name_of_log(number, c->index - window);
-        int rv =
-            target_list(c->archive->target, folder.text, is_whole ? "" : name_without_folder(&after), add_object, c, e);
-
-        if (c->is_incomplete) {
-            return out_of_memory(e);
-        }
-        if (rv != DUST_OK || c->names.n != 0) {
-            return rv;
-        }
-        if (is_whole) {
-            err_set(e, DUST_CORRUPT, "the log object that holds index %" PRIu64 " is missing", c->index);
-            return DUST_CORRUPT;
-        }
+    if (rv != DUST_OK) {
+        return rv;
     }
+    after = name_of_log(number, first - 1);
+    rv = target_list(c->archive->target, folder.text, first != 0 ? name_without_folder(&after) : "", add_object, c, e);
+    if (c->is_incomplete) {
+        return out_of_memory(e);
+    }
+    if (rv == DUST_OK && c->names.n == 0) {
+        err_set(e, DUST_CORRUPT, "the log object that holds index %" PRIu64 " is missing", c->index);
+        return DUST_CORRUPT;
+    }
+    return rv;
 }
 
 /* Reads the header of a listed object, and checks its size against the listing. */
@@ -143,13 +139,36 @@ static int check_objects(struct check *c, uint64_t end, struct err *e)
     return check_between(c, &first, &last, e);
 }
 
-int log_check(struct archive *a, uint64_t index, uint64_t end, uint64_t *n_listed, struct err *e)
+/* Reads one of the objects between the first and the last, which the tallies vouch for although it may be unreadable. */
+static int read_in_turn(struct check *c, uint64_t *turn, struct err *e)
+{
+    size_t place = numbers_up_to(&c->names, *turn);
+    struct examined object;
+    int rv;
+
+    if (c->names.n < 3) {
+        return DUST_OK;
+    }
+    if (place == 0 || *turn == UINT64_MAX) {
+        place = 1 + randombytes_uniform((uint32_t)(c->names.n - 2));
+    } else if (place >= c->names.n - 1) {
+        place = 1;
+    }
+    rv = examine(c, place, &object, e);
+    *turn = rv == DUST_OK ? c->names.at[place] : c->names.at[place] - 1;
+    return rv;
+}
+
+int log_check(struct archive *a, uint64_t index, uint64_t end, uint64_t *turn, uint64_t *n_listed, struct err *e)
 {
     struct check c = {.archive = a, .index = index};
     int rv = list_objects(&c, e);
 
     if (rv == DUST_OK) {
         rv = check_objects(&c, end, e);
+    }
+    if (rv == DUST_OK) {
+        rv = read_in_turn(&c, turn, e);
     }
     *n_listed += c.names.n;
     numbers_free(&c.names);

@@ -22,7 +22,9 @@
  * Failure cases
  *   - The clusters' clocks differ: the result may be a dispute.
  *   - Two members create the next generation at once: one finds the name taken, and looks again.
- *   - An object is damaged: its generation counts as it stands, and a restore reports the damage. */
+ *   - A generation has lost its object in clusters/: what that said is inferred from the times of the other objects, and
+ *     any life of the earlier cluster since then is a dispute. The generation's own archiver writes the object again.
+ *   - Another object is damaged: its generation counts as it stands, and a restore reports the damage. */
 #include "tools/archive/core/succession.h"
 
 #include <poll.h>
@@ -42,6 +44,7 @@
 /* What a generation shows of its cluster. */
 struct life {
     struct generation generation;
+    bool lacks_record; /* its object in clusters/ is missing or damaged */
     struct log_tail tail;
     uint64_t recorded_us; /* when its retention was last written */
     bool has_stopped;     /* … by an archiver that was being stopped, after the last transaction */
@@ -55,7 +58,7 @@ static int read_life(struct archive *a, unsigned number, struct life *out, struc
     struct retention retention = {.written_us = 0};
     int rv = generation_enter(a, number, e);
 
-    *out = (struct life){.generation = a->generation};
+    *out = (struct life){.generation = a->generation, .lacks_record = rv == DUST_NOTFOUND || rv == DUST_CORRUPT};
     a->generation = current;
     if (rv == DUST_OK || is_damage(rv)) {
         rv = generation_tail(a, number, &out->tail, e);
@@ -77,16 +80,26 @@ static int check_is_used(struct archive *a, unsigned number, bool *is_used, stru
 {
     struct generation current = a->generation;
     struct snapshot_list snapshots = {.at = NULL};
+    struct header latest = {.snapshot = 0};
     struct numbers log = {.at = NULL};
     int rv;
 
     a->generation = (struct generation){.number = number};
-    rv = archive_list_log(a, 1, UINT64_MAX, 1, &log, e);
-    if (rv == DUST_OK && log.n == 0) {
-        rv = archive_list_snapshots(a, &snapshots, e);
+    rv = archive_list_snapshots(a, &snapshots, e);
+    if (rv == DUST_OK && snapshots.n == 0) {
+        rv = archive_list_log(a, 1, UINT64_MAX, 1, &log, e);
+    }
+
+    /* Its only snapshot may have been lost. */
+    if (rv == DUST_OK && snapshots.n == 0 && log.n == 0) {
+        rv = archive_get(a, name_in_generation(number, "latest"), &latest, NULL, e);
+        if (is_damage(rv)) {
+            latest.snapshot = 0;
+            rv = DUST_OK;
+        }
     }
     a->generation = current;
-    *is_used = log.n != 0 || snapshots.n != 0;
+    *is_used = log.n != 0 || snapshots.n != 0 || latest.snapshot != 0;
     numbers_free(&log);
     snapshot_list_free(&snapshots);
     return rv;
@@ -168,13 +181,52 @@ static bool prevails(
     return false;
 }
 
+/* Infers what the lost object in clusters/ said about the generation that `g` followed. `g` has a time by which it had
+ * begun, and whatever the earlier cluster has done after that time is made to count as a sign of life. */
+static int infer_predecessor(struct archive *a, const struct numbers *all, struct generation *g, struct err *e)
+{
+    const struct numbers earlier = {.at = all->at, .n = numbers_up_to(all, g->number - 1)};
+    struct succession s;
+    struct life old;
+    int rv;
+
+    if (earlier.n == 0) {
+        return DUST_OK;
+    }
+    rv = succession_resolve(a, &earlier, &s, e);
+    if (rv == DUST_OK) {
+        rv = read_life(a, s.current, &old, e);
+    }
+    if (rv != DUST_OK || !old.tail.exists) {
+        return rv;
+    }
+    g->earlier = s.current;
+    g->earlier_recorded = old.recorded_us <= g->created_us ? old.recorded_us + 1 : 1;
+    if (last_commit_us(&old) <= g->created_us) {
+        g->earlier_end = old.tail.header.to.at.index;
+        g->earlier_end_us = last_commit_us(&old);
+    }
+    return DUST_OK;
+}
+
+/* Fills in a generation that has lost its object in clusters/, as far as its other objects allow. */
+static int infer_record(struct archive *a, const struct numbers *all, struct generation *g, struct err *e)
+{
+    struct generation current = a->generation;
+    int rv = generation_identify(a, g->number, e);
+
+    *g = a->generation;
+    a->generation = current;
+    return rv == DUST_OK || is_damage(rv) ? infer_predecessor(a, all, g, e) : rv;
+}
+
 /* Decides which generation is the current one, by the table at the top of this file. */
 int succession_resolve(struct archive *a, const struct numbers *all, struct succession *out, struct err *e)
 {
     struct life current, old;
     struct generation next;
     size_t place = all->n - 1;
-    bool is_used = false;
+    bool is_used = false, is_inferred;
     int rv = DUST_OK;
 
     /* The candidate is the last generation that has archived anything. */
@@ -188,6 +240,10 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
 
     /* Follow the chain of its predecessors. Each may displace the candidate if its cluster is still alive. */
     rv = read_life(a, out->current, &current, e);
+    is_inferred = rv == DUST_OK && current.lacks_record;
+    if (is_inferred) {
+        rv = infer_record(a, all, &current.generation, e);
+    }
     next = current.generation;
     for (unsigned i = 0; rv == DUST_OK && i < ANCESTORS_MAX && numbers_contain(all, next.earlier); i++) {
         rv = read_life(a, next.earlier, &old, e);
@@ -198,6 +254,11 @@ int succession_resolve(struct archive *a, const struct numbers *all, struct succ
             current = old;
         }
         next = old.generation;
+    }
+
+    /* An inference is too weak a reason to pass over the later generation. */
+    if (is_inferred && out->current != all->at[place]) {
+        *out = (struct succession){.current = (unsigned)all->at[place], .rival = out->current, .is_disputed = true};
     }
     return rv;
 }
@@ -211,6 +272,7 @@ static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_piec
     struct generation current = a->generation;
     struct snapshot_list whole = {.at = NULL}, begun = {.at = NULL};
     struct header latest = {.snapshot = 0};
+    struct log_tail tail = {.exists = false};
     struct numbers log = {.at = NULL};
     int rv = generation_enter(a, number, e);
     bool lacks;
@@ -223,6 +285,11 @@ static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_piec
         rv = rv == DUST_OK || rv == DUST_NOTFOUND ? archive_list_pieces(a, 0, &begun, e) : rv;
     }
 
+    /* `latest` may be older than the log objects that name a snapshot. */
+    if (rv == DUST_OK && whole.n == 0) {
+        rv = log_tail_refresh(a, &tail, e);
+    }
+
     /* An archiver begins with the log, so pieces without one are of an archive that is being copied. */
     if (rv == DUST_OK && begun.n != 0) {
         rv = archive_list_log(a, 0, UINT64_MAX, 1, &log, e);
@@ -231,7 +298,7 @@ static bool lacks_snapshots(struct archive *a, unsigned number, uint64_t *n_piec
     for (size_t i = 0; i < begun.n; i++) {
         *n_pieces += begun.at[i].pieces;
     }
-    lacks = rv == DUST_OK && whole.n == 0 && latest.snapshot == 0;
+    lacks = rv == DUST_OK && whole.n == 0 && latest.snapshot == 0 && tail.header.snapshot == 0;
     a->generation = current;
     snapshot_list_free(&whole);
     snapshot_list_free(&begun);
@@ -256,37 +323,45 @@ bool succession_is_void(struct archive *a, const struct numbers *all)
 
 /* ---- a cluster's own generation ---- */
 
-/* Writes the generation's missing object in clusters/ again, if its log is this cluster's. That happens when an archive
- * is emptied under a running archiver. */
-static int reclaim(struct archive *a, const struct vid *cluster, uint64_t member, struct err *e)
-{
-    struct header h = {.kind = OBJECT_CLUSTER, .member = member, .written_us = wall_clock_us()};
-    struct name name = name_of_cluster(a->generation.number);
-    struct log_tail tail;
-    int rv = generation_tail(a, a->generation.number, &tail, e);
+/* Who attaches. */
+struct claim {
+    const struct vid *cluster;
+    uint64_t member;
+    struct generation known; /* the cluster's own, if this archiver has been attached; otherwise zeros */
+};
 
-    if (rv != DUST_OK) {
+/* Enters a generation whose object in clusters/ is missing, and writes that again if the generation is the cluster's. */
+static int reclaim(struct archive *a, const struct numbers *all, const struct claim *c, struct err *e)
+{
+    int rv = generation_identify(a, a->generation.number, e);
+    struct generation g = a->generation;
+    struct header h;
+
+    if (rv != DUST_OK || !vid_equal(&g.cluster, c->cluster)) {
         return rv;
     }
-    if (!tail.exists || !vid_equal(&tail.header.cluster, cluster)) {
-        return err_set(e, DUST_NOTFOUND, "%s is missing", name.text);
+    if (g.number == c->known.number) {
+        g = c->known;
+    } else {
+        rv = infer_predecessor(a, all, &g, e);
     }
-    a->generation.cluster = *cluster;
-    a->generation.key = tail.header.key;
-    return archive_put(a, name, &h, NULL, PUT_NEW, e);
+    a->generation = g;
+    h = generation_description(&g, c->member);
+    return rv == DUST_OK ? archive_put(a, name_of_cluster(g.number), &h, NULL, PUT_NEW, e) : rv;
 }
 
 /* Ends in the cluster's own generation, or with DUST_VOID if it has none and may create the next. */
-static int find_own(struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member,
-    bool *is_foreign, struct err *e)
+static int find_own(
+    struct archive *a, const struct numbers *all, const struct claim *c, bool *is_foreign, struct err *e)
 {
+    const struct vid *cluster = c->cluster;
     bool may_create = all->n == 0;
 
     for (size_t i = all->n; i-- > 0;) {
         int rv = generation_enter(a, (unsigned)all->at[i], e);
 
         if (rv == DUST_NOTFOUND) {
-            rv = reclaim(a, cluster, member, e);
+            rv = reclaim(a, all, c, e);
         }
         if (rv != DUST_OK || vid_equal(&a->generation.cluster, cluster)) {
             return rv;
@@ -322,12 +397,12 @@ static int find_predecessor(
 }
 
 /* Creates the next generation for this cluster, and enters it. DUST_EXISTS: another member was faster. */
-static int create_next(
-    struct archive *a, const struct numbers *all, const struct vid *cluster, uint64_t member, struct err *e)
+static int create_next(struct archive *a, const struct numbers *all, const struct claim *c, struct err *e)
 {
-    struct header h = {.kind = OBJECT_CLUSTER, .member = member};
+    unsigned next = all->n != 0 ? (unsigned)all->at[all->n - 1] + 1 : 1;
+    struct header h = {.kind = OBJECT_CLUSTER, .member = c->member};
     struct life old = {.recorded_us = 0};
-    int rv = all->n != 0 ? find_predecessor(a, all, cluster, &old, e) : DUST_OK;
+    int rv = all->n != 0 ? find_predecessor(a, all, c->cluster, &old, e) : DUST_OK;
 
     if (rv != DUST_OK) {
         return rv;
@@ -338,24 +413,26 @@ static int create_next(
     h.chain_start = old.tail.exists ? old.generation.number : 0;
     h.from = old.tail.header.to;
     h.earlier_recorded = old.recorded_us + 1;
-    a->generation.number = all->n != 0 ? (unsigned)all->at[all->n - 1] + 1 : 1;
-    a->generation.cluster = *cluster;
+
+    /* An archiver whose generation has vanished keeps its number, under which uploads may still be on their way. */
+    a->generation.number = c->known.number > next ? c->known.number : next;
+    a->generation.cluster = *c->cluster;
     rv = archive_put(a, name_of_cluster(a->generation.number), &h, NULL, PUT_NEW, e);
     h.key = a->generation.key;
     a->generation = generation_described_by(a->generation.number, &h);
     return rv;
 }
 
-static int try_to_attach(struct archive *a, const struct vid *cluster, uint64_t member, bool *is_foreign, struct err *e)
+static int try_to_attach(struct archive *a, const struct claim *c, bool *is_foreign, struct err *e)
 {
     struct numbers all = {.at = NULL};
     int rv = generations_list(a, &all, e);
 
     if (rv == DUST_OK) {
-        rv = find_own(a, &all, cluster, member, is_foreign, e);
+        rv = find_own(a, &all, c, is_foreign, e);
     }
     if (rv == DUST_VOID) {
-        rv = create_next(a, &all, cluster, member, e);
+        rv = create_next(a, &all, c, e);
     }
     numbers_free(&all);
     return rv;
@@ -363,13 +440,17 @@ static int try_to_attach(struct archive *a, const struct vid *cluster, uint64_t 
 
 int succession_attach(struct archive *a, const struct vid *cluster, uint64_t member, bool *is_foreign, struct err *e)
 {
+    struct claim claim = {.cluster = cluster, .member = member};
     int rv = DUST_EXISTS;
 
+    if (vid_equal(&a->generation.cluster, cluster)) {
+        claim.known = a->generation;
+    }
     *is_foreign = false;
 
     /* A member that loses the race for a new generation looks again. */
     for (unsigned i = 0; i < ATTACH_ATTEMPTS && rv == DUST_EXISTS; i++) {
-        rv = try_to_attach(a, cluster, member, is_foreign, e);
+        rv = try_to_attach(a, &claim, is_foreign, e);
     }
     if (rv == DUST_CORRUPT || rv == DUST_NOTFOUND) {
         err_add(e, ", so it is not known whose archive this is. Put that object back, or archive to another URL");
@@ -381,7 +462,7 @@ int succession_sign_off(struct archive *a, uint64_t member, struct err *e)
 {
     struct retention retention = {.keep_ms = 0};
     struct numbers all = {.at = NULL};
-    int rv = archive_list_generations(a, &all, e);
+    int rv = generations_list(a, &all, e);
 
     if (rv == DUST_OK && all.n != 0 && all.at[all.n - 1] > a->generation.number) {
         rv = retention_get(a, a->generation.number, &retention, e);

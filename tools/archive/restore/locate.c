@@ -59,6 +59,8 @@ static int too_early(const struct search *s, struct err *e)
         first.to.head_index = c->snapshots.at[0].id.index;
         first.to.head_time_us = c->snapshots.at[0].id.time_us;
     }
+    s->out->oldest_index = first.to.head_index;
+    s->out->oldest_time_us = first.to.head_time_us;
     return err_set(e, DUST_NOTFOUND,
         "that point is before the oldest one that the archive keeps%s, which is index %" PRIu64
         " at %s. Choose a later point",

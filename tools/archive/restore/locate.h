@@ -26,6 +26,9 @@ struct located {
     uint64_t files_index;
     bool has_files_changed; /* `point` could not be put before those */
 
+    /* After DUST_NOTFOUND for an index or a time: the oldest point of the generation. */
+    uint64_t oldest_index, oldest_time_us;
+
     /* For WANTED_TIME: why the times cannot be trusted, or "". */
     char doubt[160];
 };

@@ -4,6 +4,7 @@
  * Invariants
  *   - The file gets its name only when its version id equals the point's, and it never replaces a database.
  *   - The point is never an earlier one than was asked for. If that one cannot be reached, the error names another.
+ *   - A time after the end of one generation gets that end only if the next one has all that its cluster committed.
  *
  * Failure cases
  *   - A snapshot is damaged: an older one is used, with more of the log. The result is the same.
@@ -157,6 +158,69 @@ static void warn_of_doubt(const struct restore_request *r, const struct located 
     }
 }
 
+/* Sets *is_whole unless the generation's cluster may have committed something before the first point of its log. That is
+ * so if the start has expired or is lost, or if the archiver began late. */
+static int check_has_beginning(struct restore *s, bool *is_whole, struct err *e)
+{
+    struct log_tail start = {.exists = true};
+    int rv;
+
+    *is_whole = s->catalog.log.n == 0;
+    if (*is_whole) {
+        return DUST_OK;
+    }
+    rv = archive_get_header(&s->archive, name_of_log(s->archive.generation.number, 0), &start.header, e);
+    *is_whole = rv == DUST_OK && !s->catalog.has_expired && !log_tail_has_transactions(&start);
+    return is_damage(rv) ? DUST_OK : rv;
+}
+
+/* Refuses a time between the end of the archive's generation, which is the located point, and the generation `next`. */
+static int between_generations(const struct restore *s, unsigned next, struct err *e)
+{
+    const struct located *l = &s->located;
+    char time[TIME_TEXT_SIZE];
+
+    err_set(e, DUST_REFUSED,
+        "that point is in a gap between two generations, of which the archive has nothing. Use --generation %u for the "
+        "last point before the gap (%s)",
+        s->archive.generation.number, time_text(l->point.head_time_us, time));
+    if (next != 0) {
+        err_add(e, ", or --generation %u --index %" PRIu64 " for the first one after it (%s)", next, l->oldest_index,
+            time_text(l->oldest_time_us, time));
+    }
+    return DUST_REFUSED;
+}
+
+/* Looks for a time or a text in a generation, and then in those before it. */
+static int locate_backwards(struct restore *s, const struct numbers *all, unsigned number, struct err *e)
+{
+    const struct restore_request *r = s->request;
+    bool has_gap = false;
+    unsigned next = 0;
+    int rv = locate_in(s, number, number != all->at[0], e);
+
+    while ((rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, all)) != 0) {
+        bool is_whole;
+
+        next = rv == DUST_NOTFOUND ? s->archive.generation.number : next;
+        rv = check_has_beginning(s, &is_whole, e);
+        if (rv != DUST_OK) {
+            return rv;
+        }
+
+        /* Without a record of the predecessor, a generation in between may be gone. */
+        has_gap = has_gap || !is_whole ||
+                  (number != s->archive.generation.earlier && number + 1 != s->archive.generation.number);
+        rv = locate_in(s, number, number != all->at[0], e);
+    }
+    s->located.gaps += has_gap;
+    if (rv == DUST_OK && has_gap && r->wanted == WANTED_TIME && s->located.is_end &&
+        r->value > s->located.point.head_time_us) {
+        return between_generations(s, next, e);
+    }
+    return rv;
+}
+
 /* Finds the requested point, and leaves the archive and the catalog in its generation. */
 static int choose_point(struct restore *s, struct err *e)
 {
@@ -175,9 +239,7 @@ static int choose_point(struct restore *s, struct err *e)
     if (rv == DUST_OK) {
         /* A time or a text may lie in an earlier generation. An index cannot, because each generation counts its
          * own. */
-        do {
-            rv = locate_in(s, number, may_go_back && number != all.at[0], e);
-        } while (may_go_back && (rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, &all)) != 0);
+        rv = may_go_back ? locate_backwards(s, &all, number, e) : locate_in(s, number, false, e);
     }
     warn_of_doubt(r, &s->located);
     numbers_free(&all);

@@ -3,7 +3,6 @@
 #include <sodium.h>
 #include <string.h>
 
-#include "tools/archive/aws/s3_reply.h"
 #include "tools/archive/util/md5.h"
 
 #define STATUS_CONFLICT 409
@@ -52,6 +51,21 @@ static const struct known_error *known_error(const struct s3_client *c)
 
 /* ---- sending ---- */
 
+/* Notes what the body of a reply with a status of 2xx says. A document that has come in place of an object is moved to
+ * the client's reply, where errors are read from. */
+static int judge_body(struct s3_client *c, struct s3_request *r, struct err *e)
+{
+    r->reply = s3_reply_classify(s3_reply_of(r->object != NULL ? r->object : &c->web.reply));
+    if (r->reply == S3_BODY_PLAIN || r->object == NULL) {
+        return DUST_OK;
+    }
+    if (!buffer_append(&c->web.reply, r->object->data, r->object->len)) {
+        return out_of_memory(e);
+    }
+    r->object->len = 0;
+    return DUST_OK;
+}
+
 /* Signs and sends the request once, with the client's present credentials. */
 static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
 {
@@ -86,8 +100,9 @@ static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
         rv = out_of_memory(e);
     }
     r->status = x.status;
+    r->reply = S3_BODY_PLAIN;
     buffer_free(&path);
-    return rv;
+    return rv == DUST_OK && r->status / 100 == 2 ? judge_body(c, r, e) : rv;
 }
 
 /* Decides what the last reply says about the credentials. Any denial raises a doubt, because some servers say no more
@@ -195,6 +210,9 @@ int s3_failure(const struct s3_client *c, const struct s3_request *r, struct err
     is_transient = status_is_transient(r->status) || r->status == STATUS_CONFLICT ||
                    strcmp(code, "RequestTimeout") == 0 || strcmp(code, "BadDigest") == 0 ||
                    (known != NULL && known->blame == BLAMES_EXPIRY && c->keys.can_change);
+
+    /* So is a request that has broken down after its status was sent. */
+    is_transient = is_transient || r->reply == S3_BODY_CUT_LISTING || (r->reply == S3_BODY_ERROR && known == NULL);
     return err_set(e,
         is_full        ? DUST_FULL
         : is_transient ? DUST_AGAIN

@@ -3,6 +3,7 @@
 #define DUST_TOOLS_ARCHIVE_S3_REQUEST_H
 
 #include "tools/archive/aws/credential_cache.h"
+#include "tools/archive/aws/s3_reply.h"
 #include "tools/archive/target/s3_settings.h"
 #include "tools/archive/target/target.h"
 
@@ -24,8 +25,15 @@ struct s3_request {
     bool only_if_new;
     struct buffer *object; /* for GET: receives up to `limit` bytes */
     size_t limit;
-    long status; /* the result */
+    long status;        /* the result, */
+    enum s3_body reply; /* and what the body says if that is 2xx */
 };
+
+/* A server may send its status before it knows the outcome, so the body has to agree. */
+static inline bool s3_has_succeeded(const struct s3_request *r)
+{
+    return r->status / 100 == 2 && r->reply == S3_BODY_PLAIN;
+}
 
 /* DUST_OK if the server has answered, whatever the status is. A refused request is repeated if there are new
  * credentials. DUST_MISUSE if there are none. */

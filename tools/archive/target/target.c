@@ -14,6 +14,7 @@
 #define PAUSE_SLICE_MS 50u
 #define WARN_AFTER_MS 1000u
 #define WARN_AGAIN_MS 60000u
+#define LISTED_NAME_MAX 1024
 
 /* Opens a directory or an S3 bucket, as the URL's scheme says. */
 int target_open(
@@ -127,6 +128,52 @@ int target_get(struct target *t, const char *name, size_t limit, struct buffer *
     return rv == DUST_NOTFOUND ? err_set(e, rv, "%s is missing", name) : rv;
 }
 
+struct wanted_size {
+    const char *name; /* without its folder */
+    uint64_t size;
+};
+
+static bool note_size(void *ctx, const char *name, uint64_t size)
+{
+    struct wanted_size *w = ctx;
+
+    if (strcmp(name, w->name) == 0) {
+        w->size = size;
+    }
+    return strcmp(name, w->name) < 0;
+}
+
+static int get_as_listed(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e)
+{
+    struct wanted_size w = {.name = strrchr(name, '/') + 1, .size = SIZE_UNLISTED};
+    char folder[LISTED_NAME_MAX], before[LISTED_NAME_MAX];
+    int rv;
+
+    snprintf(folder, sizeof folder, "%.*s", (int)(w.name - 1 - name), name);
+    snprintf(before, sizeof before, "%.*s", (int)strlen(w.name) - 1, w.name);
+    out->len = 0;
+    rv = t->methods->get(t, name, limit, out, e);
+    if (rv == DUST_OK) {
+        rv = t->methods->list(t, folder, before, note_size, &w, e);
+    }
+    if (rv == DUST_OK && w.size != SIZE_UNLISTED && out->len < w.size && out->len < limit) {
+        return err_set(e, DUST_AGAIN, "the download of %s was cut after %zu bytes. Check the server, and any proxy",
+            name, out->len);
+    }
+    return rv;
+}
+
+int target_get_whole(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e)
+{
+    struct attempts attempts = {.first_ms = 0};
+    int rv;
+
+    do {
+        rv = get_as_listed(t, name, limit, out, e);
+    } while (tries_again(t, rv, &attempts, e));
+    return rv == DUST_NOTFOUND ? err_set(e, rv, "%s is missing", name) : rv;
+}
+
 int target_put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e)
 {
     struct attempts attempts = {.first_ms = 0};
@@ -153,7 +200,7 @@ int target_remove(struct target *t, const char *name, struct err *e)
 struct listing {
     listed_fn listed;
     void *ctx;
-    char last[1024];
+    char last[LISTED_NAME_MAX];
 };
 
 static bool note_listed(void *ctx, const char *name, uint64_t size)
@@ -179,6 +226,17 @@ int target_list(struct target *t, const char *folder, const char *after, listed_
         memcpy(from, l.last, sizeof from);
         rv = t->methods->list(t, folder, from, note_listed, &l, e);
         attempts.first_ms = strcmp(from, l.last) == 0 ? attempts.first_ms : 0; /* a later page has failed */
+    } while (tries_again(t, rv, &attempts, e));
+    return rv;
+}
+
+int target_list_folders(struct target *t, listed_fn listed, void *ctx, struct err *e)
+{
+    struct attempts attempts = {.first_ms = 0};
+    int rv;
+
+    do {
+        rv = t->methods->list(t, "", "", listed, ctx, e);
     } while (tries_again(t, rv, &attempts, e));
     return rv;
 }

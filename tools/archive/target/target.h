@@ -30,6 +30,8 @@ struct target_methods {
     int (*get)(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e);
     int (*put)(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e);
     int (*remove)(struct target *t, const char *name, struct err *e);
+
+    /* The folder "" stands for target_list_folders. */
     int (*list)(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e);
     void (*close)(struct target *t);
 };
@@ -60,6 +62,10 @@ int target_check_credentials(struct target *t, const char *name, struct err *e);
 /* Replaces the contents of *out with the object's first `limit` bytes. DUST_NOTFOUND. */
 int target_get(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e);
 
+/* The same for an object that has seemed damaged. A proxy can make a reply that was cut look complete, so this one counts
+ * as a failure that may pass if it is shorter than a listing says. The name has a folder. */
+int target_get_whole(struct target *t, const char *name, size_t limit, struct buffer *out, struct err *e);
+
 /* DUST_EXISTS: the mode is PUT_NEW, and the name is taken. */
 int target_put(struct target *t, const char *name, const struct buffer *data, enum put_mode mode, struct err *e);
 
@@ -68,6 +74,9 @@ int target_remove(struct target *t, const char *name, struct err *e);
 
 /* Lists the objects of a folder in ascending order, beginning after the name `after`, which may be "". */
 int target_list(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e);
+
+/* Lists the folders at the top, in any order and perhaps more than once. It may also give empty ones, and other names. */
+int target_list_folders(struct target *t, listed_fn listed, void *ctx, struct err *e);
 
 /* ---- for the kinds of target ---- */
 

@@ -4,13 +4,12 @@
 #include <string.h>
 #include <strings.h>
 
-#include "tools/archive/aws/s3_reply.h"
 #include "tools/archive/target/s3_request.h"
 
 #define PAGE_TOKEN_MAX 4096
+#define PROBE_BYTES 256       /* enough to tell an error document from an object */
 #define IDLE_PAGES_MAX 100000 /* in a row without a new key; each may have passed a thousand deleted objects */
 
-#define STATUS_PARTIAL_CONTENT 206
 #define STATUS_PRECONDITION_FAILED 412
 #define STATUS_BAD_RANGE 416 /* for a range from 0: the object is empty */
 #define STATUS_NOT_IMPLEMENTED 501
@@ -28,7 +27,7 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
     struct s3_request r = {.method = "GET", .name = name, .object = out, .limit = limit};
     int rv = buffer_reserve(out, 0) ? s3_send(c, &r, e) : out_of_memory(e);
 
-    if (rv != DUST_OK || r.status == 200 || r.status == STATUS_PARTIAL_CONTENT || r.status == STATUS_BAD_RANGE) {
+    if (rv != DUST_OK || s3_has_succeeded(&r) || r.status == STATUS_BAD_RANGE) {
         return rv;
     }
     return object_is_missing(c, &r) ? DUST_NOTFOUND : s3_failure(c, &r, e);
@@ -39,7 +38,7 @@ static int get(struct target *t, const char *name, size_t limit, struct buffer *
 static int check_is_new(struct target *t, const char *name, struct err *e)
 {
     struct buffer first = {.data = NULL};
-    int rv = get(t, name, 1, &first, e);
+    int rv = get(t, name, PROBE_BYTES, &first, e);
 
     buffer_free(&first);
     return rv == DUST_OK ? err_set(e, DUST_EXISTS, "%s exists", name) : rv == DUST_NOTFOUND ? DUST_OK : rv;
@@ -75,7 +74,7 @@ static int put(struct target *t, const char *name, const struct buffer *data, en
             rv = s3_send(c, &r, e);
         }
     }
-    if (rv != DUST_OK || r.status / 100 == 2) {
+    if (rv != DUST_OK || s3_has_succeeded(&r)) {
         return rv;
     }
     return r.status == STATUS_PRECONDITION_FAILED ? err_set(e, DUST_EXISTS, "%s exists", name) : s3_failure(c, &r, e);
@@ -87,7 +86,7 @@ static int remove_object(struct target *t, const char *name, struct err *e)
     struct s3_request r = {.method = "DELETE", .name = name};
     int rv = s3_send(c, &r, e);
 
-    return rv != DUST_OK || r.status / 100 == 2 || object_is_missing(c, &r) ? rv : s3_failure(c, &r, e);
+    return rv != DUST_OK || s3_has_succeeded(&r) || object_is_missing(c, &r) ? rv : s3_failure(c, &r, e);
 }
 
 /* ---- listings ---- */
@@ -100,6 +99,7 @@ struct pages {
     char token[PAGE_TOKEN_MAX];  /* for the next page, or empty */
     char marked[PAGE_TOKEN_MAX]; /* an earlier token, by which a circle is noticed */
     unsigned idle;               /* pages since the last new key */
+    bool wants_folders;          /* instead of objects */
     bool is_done;
 };
 
@@ -116,6 +116,9 @@ static int ask_for_page(struct s3_client *c, const struct pages *p, struct err *
         ok = append_texts(&query, "continuation-token=", NULL) && url_encode(&query, p->token, false) &&
              append_texts(&query, "&", NULL);
     }
+    if (ok && p->wants_folders) {
+        ok = append_texts(&query, "delimiter=%2F&", NULL);
+    }
     if (ok) {
         ok = append_texts(&query, "list-type=2&prefix=", NULL) && url_encode(&query, p->prefix, false);
     }
@@ -126,8 +129,11 @@ static int ask_for_page(struct s3_client *c, const struct pages *p, struct err *
     r.query = (const char *)query.data;
     rv = ok ? s3_send(c, &r, e) : out_of_memory(e);
     buffer_free(&query);
-    if (rv != DUST_OK || (r.status == 200 && s3_reply_is_listing(s3_reply_of(&c->web.reply)))) {
+    if (rv != DUST_OK || (s3_has_succeeded(&r) && s3_reply_is_listing(s3_reply_of(&c->web.reply)))) {
         return rv;
+    }
+    if (s3_has_succeeded(&r) && s3_reply_is_cut_listing(s3_reply_of(&c->web.reply))) {
+        r.reply = S3_BODY_CUT_LISTING;
     }
     return s3_failure(c, &r, e);
 }
@@ -186,6 +192,48 @@ static int read_keys(struct pages *p, struct s3_reply reply, listed_fn listed, v
     return DUST_OK;
 }
 
+/* Passes the new folders that the elements of this name show to the callback. */
+static int read_folders_in(
+    struct pages *p, struct s3_reply reply, const char *element, listed_fn listed, void *ctx, struct err *e)
+{
+    size_t prefix_len = strlen(p->prefix);
+    char key[S3_KEY_MAX + 1];
+
+    while (!p->is_done && s3_reply_next(&reply, element, key, S3_KEY_MAX)) {
+        char *slash;
+
+        if (strncmp(key, p->prefix, prefix_len) != 0) {
+            return bad_listing(p, "has keys from elsewhere", e);
+        }
+        slash = strchr(key + prefix_len, '/');
+        if (slash != NULL) {
+            *slash = '\0';
+            p->is_done = !listed(ctx, key + prefix_len, SIZE_UNLISTED);
+            memcpy(slash, "0", sizeof "0"); /* the character after the slash, so that this follows all of the folder */
+        }
+        if (strcmp(key, p->last) > 0) {
+            p->idle = 0;
+            memcpy(p->last, key, sizeof key);
+        }
+    }
+    return DUST_OK;
+}
+
+/* Passes the folders of one page to the callback. A server that ignores the delimiter shows them only in its keys. */
+static int read_folders(struct pages *p, struct s3_reply reply, listed_fn listed, void *ctx, struct err *e)
+{
+    struct s3_reply common = reply;
+    char unused[1];
+    int rv;
+
+    p->idle++;
+    rv = read_folders_in(p, reply, "Key", listed, ctx, e);
+    if (rv == DUST_OK && s3_reply_next(&common, "CommonPrefixes", unused, sizeof unused)) {
+        rv = read_folders_in(p, common, "Prefix", listed, ctx, e);
+    }
+    return rv;
+}
+
 /* Ends the listing, or prepares the request for its next page. It fails if the server makes no progress. A page may be
  * empty and yet not the last, as where a bucket with versions has many deleted objects. */
 static int find_next_page(struct pages *p, struct s3_reply reply, struct err *e)
@@ -216,17 +264,17 @@ static int find_next_page(struct pages *p, struct s3_reply reply, struct err *e)
 static int list(struct target *t, const char *folder, const char *after, listed_fn listed, void *ctx, struct err *e)
 {
     struct s3_client *c = (struct s3_client *)t;
-    struct pages p = {.is_done = false};
+    struct pages p = {.wants_folders = folder[0] == '\0'};
     int rv = DUST_OK;
 
-    snprintf(p.prefix, sizeof p.prefix, "%s%s/", c->settings.prefix, folder);
+    snprintf(p.prefix, sizeof p.prefix, "%s%s%s", c->settings.prefix, folder, p.wants_folders ? "" : "/");
     snprintf(p.first, sizeof p.first, "%s%s", p.prefix, after);
     memcpy(p.start, p.first, sizeof p.start);
     memcpy(p.last, p.first, sizeof p.last);
     while (rv == DUST_OK && !p.is_done) {
         rv = ask_for_page(c, &p, e);
         if (rv == DUST_OK) {
-            rv = read_keys(&p, s3_reply_of(&c->web.reply), listed, ctx, e);
+            rv = (p.wants_folders ? read_folders : read_keys)(&p, s3_reply_of(&c->web.reply), listed, ctx, e);
         }
         if (rv == DUST_OK && !p.is_done) {
             rv = find_next_page(&p, s3_reply_of(&c->web.reply), e);
@@ -237,7 +285,7 @@ static int list(struct target *t, const char *folder, const char *after, listed_
 
 /* ---- the handle ---- */
 
-/* Checks that the credentials in the files still work, by reading them afresh and fetching one byte of `name`. */
+/* Checks that the credentials in the files still work, by reading them afresh and fetching the start of `name`. */
 int s3_check_credentials(struct target *t, const char *name, struct err *e)
 {
     struct s3_client *c = (struct s3_client *)t;
@@ -250,7 +298,7 @@ int s3_check_credentials(struct target *t, const char *name, struct err *e)
     }
     /* With a cache of its own, so that the uploads keep the credentials that work. */
     c->cache = credential_cache_new(&c->settings.choice);
-    rv = c->cache != NULL ? target_get(t, name, 1, &first, e) : out_of_memory(e);
+    rv = c->cache != NULL ? target_get(t, name, PROBE_BYTES, &first, e) : out_of_memory(e);
     credential_cache_free(c->cache);
     c->cache = shared;
     buffer_free(&first);

@@ -1,6 +1,7 @@
 /* A restore to the end needs the newest snapshot with all its pieces, the log from there on, `latest`, the key and the
  * credentials. Every archiver checks those at its start, after each snapshot, and regularly. It compares listings with
- * the tallies in a few headers, so its requests do not grow with each object.
+ * the tallies in a few headers, so its requests do not grow with each object. A listing may show an object that cannot
+ * be read, as in cold storage, so each check also reads the next piece and the next log object in turn.
  *
  *   sound ──`latest` or the last log object is damaged: it is written again──▶ sound
  *     └──anything else is──▶ damaged: a snapshot is due ──a check finds nothing──▶ sound
@@ -32,6 +33,7 @@
 
 #define DIRECTORY_BUSY_MS 10000U /* a directory's requests cost no money */
 #define DIRECTORY_IDLE_MS 60000U
+#define CHECKS_PER_ROUND 720U   /* of reading every piece: 30 days if the database is idle */
 #define PAUSE_PER_OBJECT_MS 30U /* so a large archive gets about one page of a listing in 30 s */
 
 uint64_t checker_pause_ms(const struct checker *k, bool is_busy)
@@ -156,6 +158,13 @@ static int check_snapshot(struct checker *k, uint64_t *first_point, struct err *
     }
     if (rv == DUST_OK) {
         k->tally = inventory_tally_all(&pieces, &m);
+        inventory_claim_all(&pieces, &m);
+
+        /* A random start lets archivers that run only briefly get round too. */
+        if (k->piece_turn == 0) {
+            k->piece_turn = 1 + randombytes_uniform(INT32_MAX);
+        }
+        rv = inventory_read_in_turn(k->archive, &pieces, 1 + pieces.n / CHECKS_PER_ROUND, &k->piece_turn, e);
     }
     inventory_free(&pieces);
     manifest_free(&m);
@@ -186,7 +195,7 @@ static int check_log(struct checker *k, struct header last, uint64_t first_point
         return rv;
     }
     end = last.to.at.index > first_point ? last.to.at.index : first_point;
-    rv = log_check(k->archive, k->checked.index, end, &k->n_listed, e);
+    rv = log_check(k->archive, k->checked.index, end, &k->log_turn, &k->n_listed, e);
     if (!is_damage(rv)) {
         return rv;
     }
@@ -200,7 +209,7 @@ static int check_log(struct checker *k, struct header last, uint64_t first_point
     if (rv != DUST_OK) {
         return rv;
     }
-    return log_check(k->archive, k->checked.index, end, &k->n_listed, e);
+    return log_check(k->archive, k->checked.index, end, &k->log_turn, &k->n_listed, e);
 }
 
 /* Checks the newest snapshot, and then the log after it. If the result is one for which is_damage holds, *where says
@@ -285,6 +294,7 @@ int checker_run(struct checker *k, const struct header *tail, const struct snaps
     }
     k->checked = id;
     k->tally = is_new ? 0 : k->tally;
+    k->log_turn = is_new ? UINT64_MAX : k->log_turn;
     k->n_listed = k->next_ms = 0;
     rv = check_objects(k, tail, newest != NULL, &where, &why);
     if (rv == DUST_STALE) {
@@ -315,13 +325,13 @@ static size_t oldest_needed(const struct checker *k, const struct snapshot_list 
 /* Could a restore begin at this snapshot, and reach the newest one? */
 static int check_from(const struct checker *k, const struct snapshot_id *id, uint64_t *n_listed)
 {
-    struct checker older = {.archive = k->archive, .checked = *id};
+    struct checker older = {.archive = k->archive, .checked = *id, .log_turn = UINT64_MAX};
     uint64_t first_point = 0;
     struct err why;
     int rv = check_snapshot(&older, &first_point, &why);
 
     *n_listed += older.n_listed;
-    return rv == DUST_OK ? log_check(k->archive, id->index, k->checked.index, n_listed, &why) : rv;
+    return rv == DUST_OK ? log_check(k->archive, id->index, k->checked.index, &older.log_turn, n_listed, &why) : rv;
 }
 
 void checker_check_history(struct checker *k, const struct snapshot_list *all)

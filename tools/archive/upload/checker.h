@@ -15,6 +15,8 @@ struct checker {
     struct snapshot_id checked; /* the newest snapshot at the last check; zeros: there was none */
     uint32_t tally;             /* of its pieces, if they were sound. An older version's snapshot records none */
     enum damage damage;         /* that the last check has found */
+    size_t piece_turn;          /* the next piece to read; 0: not chosen yet */
+    uint64_t log_turn;          /* as for log_check */
     bool lacks_credentials;
     uint64_t n_listed;                  /* objects, in the last check */
     uint64_t next_ms, next_snapshot_ms; /* no check, and no snapshot as a remedy, is due before these times */

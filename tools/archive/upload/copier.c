@@ -15,7 +15,9 @@
  *   - A database is renamed while it is opened or read, which ends the connection: its copy begins again, with new
  *     pieces. The snapshot fails only if that keeps happening for CATCH_UP_MS.
  *   - This member cannot read a database that has changed: the snapshot fails, and another member takes it.
- *   - A piece of the earlier snapshot is missing, or has the wrong size: that database is uploaded again. */
+ *   - A piece of the earlier snapshot is missing, or has the wrong size: that database is uploaded again. After the check
+ *     has found damage, each piece is also asked for, because a listing may not show that one cannot be read.
+ *   - The target fails: the request is repeated for a minute, or for as long as the snapshot had taken until then. */
 #include "tools/archive/upload/copier.h"
 
 #include <poll.h>
@@ -28,6 +30,7 @@
 
 #define CATCH_UP_MS 10000u /* for a database that has just woken up or been renamed */
 #define LOOK_MS 10
+#define LEAST_WAIT_MS 60000U /* for a target that fails */
 
 static int check_is_running(const struct copier *c, struct err *e)
 {
@@ -39,6 +42,62 @@ static void note_progress(const struct copier *c)
     destination_lock(c->d);
     c->d->moved_ms = clock_ms();
     destination_unlock(c->d);
+}
+
+/* Has the archiver stopped, or gone on to where this snapshot is of no use? */
+static bool is_abandoned(const struct copier *c)
+{
+    const struct progress *now = &c->d->progress;
+    bool yes;
+
+    destination_lock(c->d);
+    yes = now->generation.number != c->archive->generation.number || now->tail.chain_start > c->id.index;
+    destination_unlock(c->d);
+    return yes || atomic_load(&c->d->archiver->stopping);
+}
+
+bool copier_tries_again(struct copier *c, int rv, const struct err *e)
+{
+    uint64_t now_ms = clock_ms(), retry_ms;
+
+    if (rv == DUST_OK && c->failing_ms != 0) {
+        destination_note_result(c->d, JOB_SNAPSHOTS, rv, e);
+        c->failing_ms = 0;
+    }
+
+    /* Before the first piece there is nothing to lose, and the member would keep old pages for nothing. */
+    if (rv != DUST_AGAIN || !c->has_uploaded) {
+        return false;
+    }
+    if (c->failing_ms == 0) {
+        c->failing_ms = now_ms;
+    }
+    if (now_ms - c->failing_ms >= LEAST_WAIT_MS && now_ms - c->failing_ms >= c->failing_ms - c->begun_ms) {
+        return false;
+    }
+    retry_ms = destination_note_result(c->d, JOB_SNAPSHOTS, rv, e);
+    while (!is_abandoned(c) && !destination_may_retry(c->d, JOB_SNAPSHOTS, retry_ms)) {
+        poll(NULL, 0, LOOK_MS);
+    }
+    return !is_abandoned(c);
+}
+
+static int put_piece(struct copier *c, struct name name, struct header *h, const struct buffer *pages, struct err *e)
+{
+    struct err why;
+    int rv = archive_encode(c->archive, name, h, pages, &c->archive->stored, e);
+
+    if (rv != DUST_OK) {
+        return rv;
+    }
+    do {
+        rv = target_put(c->archive->target, name.text, &c->archive->stored, PUT_REPLACE, &why);
+    } while (copier_tries_again(c, rv, &why));
+    if (rv != DUST_OK) {
+        return err_set(e, rv, "%s", why.text);
+    }
+    c->has_uploaded = true;
+    return DUST_OK;
 }
 
 /* Uploads one database's pages piece by piece from an open read snapshot, and lists the copy in the manifest. */
@@ -67,7 +126,7 @@ int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned
             rv = c->d->archiver->options->api->read_pages(db, (uint32_t)done + 1, count, pages.data, e);
         }
         if (rv == DUST_OK) {
-            rv = archive_put(c->archive, piece, &h, &pages, PUT_REPLACE, e);
+            rv = put_piece(c, piece, &h, &pages, e);
         }
         if (rv == DUST_OK) {
             tally += (uint32_t)c->archive->stored.len;
@@ -212,6 +271,9 @@ static int read_previous(struct round *r, const struct snapshot_id *id, struct e
     rv = inventory_load(r->copier->archive, &r->inventory, e);
     if (rv != DUST_OK) {
         return rv;
+    }
+    if (r->copier->doubts_pieces) {
+        r->previous.header.tally = 0; /* so that no listing vouches for them */
     }
     return inventory_find_damage(r->copier->archive, &r->inventory, &r->previous, e);
 }

@@ -6,16 +6,24 @@
 #include "tools/archive/upload/destination.h"
 #include "tools/archive/upload/source.h"
 
-/* For one snapshot. Set the first three fields and the manifest's header, and leave the rest zero. The caller frees the
+/* For one snapshot. Set the first five fields and the manifest's header, and leave the rest zero. The caller frees the
  * manifest. */
 struct copier {
     struct destination *d;
     struct archive *archive;
     struct snapshot_id id;
+    uint64_t begun_ms;
+    bool doubts_pieces; /* of the previous snapshot */
 
     struct manifest manifest;
-    uint64_t pieces; /* that it has uploaded */
+    uint64_t pieces; /* that it has begun to upload */
+    bool has_uploaded;
+    uint64_t failing_ms; /* since when the target fails; 0: it does not */
 };
+
+/* Takes the result of a step. If the target has failed and the snapshot is worth waiting for, it reports the failure, pauses,
+ * and returns true. */
+bool copier_tries_again(struct copier *c, int rv, const struct err *e);
 
 /* Uploads the read snapshot of this connection, and adds it to the manifest. */
 int copier_add_pinned(struct copier *c, sqlite3 *db, const struct pinned *pinned, const char *name, struct err *e);

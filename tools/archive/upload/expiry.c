@@ -36,6 +36,7 @@ struct removal {
     bool is_logged;
     struct snapshot_list snapshots;
     struct inventory pieces;
+    uint64_t log_start; /* no log object has an earlier name */
 };
 
 static void log_once(struct removal *r)
@@ -104,10 +105,13 @@ static int remove_before(struct removal *r, uint64_t index, size_t spared, struc
         rv = r->pieces.at[i].is_needed ? DUST_OK : remove_one(r, r->pieces.at[i].name, e);
     }
     if (rv == DUST_OK) {
-        rv = archive_list_log(r->archive, 0, index, SIZE_MAX, &log, e);
+        rv = archive_list_log(r->archive, r->log_start, index, SIZE_MAX, &log, e);
     }
     for (size_t i = 0; rv == DUST_OK && i + spared < log.n; i++) {
         rv = remove_one(r, name_of_log(number, log.at[i]), e);
+        if (rv == DUST_OK && i + 1 < log.n) {
+            r->log_start = log.at[i + 1];
+        }
     }
     numbers_free(&log);
     return rv;
@@ -172,11 +176,25 @@ static int mark_oldest(struct archive *a, const struct header *base, struct err 
     return archive_put(a, name, &h, NULL, PUT_REPLACE, e);
 }
 
+/* Lists the first two log objects up to the index. It begins where the last run ended, and so passes over none of the
+ * markers that deletions leave in a bucket with versions. If that object has gone, the log may have been begun again. */
+static int list_first_objects(struct removal *r, uint64_t index, struct numbers *log, struct err *e)
+{
+    int rv = archive_list_log(r->archive, r->log_start, index, 2, log, e);
+
+    if (rv == DUST_OK && r->log_start != 0 && (log->n == 0 || log->at[0] != r->log_start)) {
+        log->n = 0;
+        rv = archive_list_log(r->archive, 0, index, 2, log, e);
+    }
+    r->log_start = log->n != 0 ? log->at[0] : 0;
+    return rv;
+}
+
 /* Deletes the snapshots, pieces and log objects of this generation that come before the base. */
 static int expire_before(struct expiry *x, struct archive *a, const struct expiry_limits *limits, struct err *e)
 {
     const struct snapshot_id *base = limits->base.id;
-    struct removal r = {.expiry = x, .archive = a};
+    struct removal r = {.expiry = x, .archive = a, .log_start = x->log_start};
     struct numbers log = {.at = NULL};
     char time[TIME_TEXT_SIZE], keep[DURATION_TEXT_SIZE];
     struct header h;
@@ -184,7 +202,7 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
     int rv = list_snapshots(&r, e);
 
     if (rv == DUST_OK) {
-        rv = archive_list_log(a, 0, base->index, 2, &log, e);
+        rv = list_first_objects(&r, base->index, &log, e);
     }
     snprintf(r.what, sizeof r.what,
         "deleting the snapshots and transactions before index %" PRIu64 " (%s), because the retention is %s",
@@ -212,6 +230,7 @@ static int expire_before(struct expiry *x, struct archive *a, const struct expir
             rv = mark_oldest(a, &h, e);
         }
     }
+    x->log_start = r.log_start;
     numbers_free(&log);
     removal_free(&r);
     return rv;
@@ -394,11 +413,14 @@ static int expire_generation(
     return rv;
 }
 
-/* Deletes the rest of a generation whose deletion was interrupted. Its object in clusters/ was the first to go, and
- * `latest` is the last. */
-static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
+/* Deletes the rest of a generation that lacks its object in clusters/. If its deletion was interrupted, that object was
+ * the first to go, and `latest` is the last. But the object may also have been lost, so a generation that can still be
+ * restored stays for its retention. */
+static int finish_generation(
+    struct expiry *x, struct archive *a, const struct ancestry *y, uint64_t now_us, struct err *e)
 {
     struct removal r = {.expiry = x, .archive = a};
+    struct retention retention;
     struct header h;
     int rv = archive_get(a, name_in_generation(a->generation.number, "latest"), &h, NULL, e);
 
@@ -406,11 +428,34 @@ static int finish_generation(struct expiry *x, struct archive *a, struct err *e)
         snprintf(r.what, sizeof r.what, "deleting the rest of generation %u", a->generation.number);
         rv = list_snapshots(&r, e);
         if (rv == DUST_OK) {
+            rv = read_retention(a, y, &retention, e);
+        }
+        if (rv == DUST_OK &&
+            (r.snapshots.n == 0 ||
+                retention.written_us + time_to_keep(y->limits, retention.keep_ms, &r.snapshots) * 1000 <= now_us)) {
             rv = remove_generation(&r, e);
+        } else {
+            x->has_kept_rest = true;
         }
     }
     removal_free(&r);
     return is_damage(rv) ? DUST_OK : rv;
+}
+
+/* Does that for each generation before `first`, which is the first that has its object in clusters/. */
+static int finish_generations(
+    struct expiry *x, struct archive *a, const struct ancestry *y, unsigned first, uint64_t now_us, struct err *e)
+{
+    struct numbers folders = {.at = NULL};
+    int rv = archive_list_folders(a, &folders, e);
+
+    x->has_kept_rest = false;
+    for (size_t i = 0; rv == DUST_OK && !x->has_kept_rest && i < folders.n && folders.at[i] < first; i++) {
+        a->generation = (struct generation){.number = (unsigned)folders.at[i]};
+        rv = finish_generation(x, a, y, now_us, e);
+    }
+    numbers_free(&folders);
+    return rv;
 }
 
 /* Deletes the earlier generations that have expired, oldest first, up to the first one that has to stay. */
@@ -431,10 +476,8 @@ static int expire_ancestors(struct expiry *x, struct archive *a, const struct an
         rv = expire_generation(x, a, y, i, &is_kept, e);
     }
 
-    /* A generation whose deletion was interrupted is no longer listed. It is the one before the first that is. */
     if (rv == DUST_OK && first > 1 && base.id != NULL) {
-        a->generation = (struct generation){.number = first - 1};
-        rv = finish_generation(x, a, e);
+        rv = finish_generations(x, a, y, first, base.now_us, e);
     }
     return rv;
 }
@@ -460,8 +503,9 @@ static int expire_predecessors(struct expiry *x, struct archive *a, const struct
     }
     a->generation = y.own;
     if (rv == DUST_OK) {
-        x->generations_after_ms =
-            y.n_earlier != 0 || limits->base.id == NULL ? clock_ms() + limits->pause_ms : UINT64_MAX;
+        x->generations_after_ms = y.n_earlier != 0 || x->has_kept_rest || limits->base.id == NULL
+                                      ? clock_ms() + limits->pause_ms
+                                      : UINT64_MAX;
     }
     inventory_free(&pieces);
     snapshot_list_free(&y.times);

@@ -8,6 +8,8 @@
 struct expiry {
     bool has_base;
     struct snapshot_id base;       /* everything before it has been deleted */
+    uint64_t log_start;            /* the name of the first log object that the last run left, or 0 */
+    bool has_kept_rest;            /* of a generation without its object in clusters/ */
     uint64_t generations_after_ms; /* the earlier generations are not looked at again before this time */
     bool is_stuck;                 /* the last run failed, so the next one is logged only if it deletes something */
 

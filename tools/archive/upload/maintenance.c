@@ -153,7 +153,7 @@ int maintenance_review(struct maintenance *u, const struct snapshot_list *snapsh
 {
     unsigned own = u->archive->generation.number;
     struct numbers all = {.at = NULL};
-    int rv = archive_list_generations(u->archive, &all, e);
+    int rv = generations_list(u->archive, &all, e);
 
     if (rv == DUST_OK && !numbers_contain(&all, own)) {
         rv = err_set(e, DUST_NOTFOUND, "%s is missing", name_of_cluster(own).text);

@@ -13,8 +13,8 @@
  *   - The process dies: readers ignore the pieces. The same member deletes them before its next snapshot, and any
  *     member does after a day.
  *   - The target refuses to delete: snapshots go on.
- *   - The target fails: each request is repeated a few times. Then the read snapshot is released, so that the member
- *     does not keep old pages during an outage.
+ *   - The target fails: the snapshot waits, and goes on where it was (copier.c). After a long outage the read snapshot is
+ *     released, so that the member does not keep old pages without end.
  *   - Two members upload one at once: both snapshots are valid.
  *   - The newest snapshot does not lead to the end of the log any more (checker.c): another one is due.
  *   - The archive is deleted: the shipper is told to begin again. */
@@ -126,7 +126,8 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     /* The databases were copied at different indexes, so the snapshot is of no use until the log reaches the last of
      * them. */
     if (m->header.kind == OBJECT_MANIFEST && !await_log(s, &first)) {
-        rv = err_set(e, DUST_BUSY, "the archive's log has not reached the end of the snapshot");
+        rv = err_set(
+            e, log_is_failing(s) ? DUST_AGAIN : DUST_BUSY, "the archive's log has not reached the end of the snapshot");
     } else if (m->header.kind == OBJECT_MANIFEST && !manifest_encode(m, &body)) {
         rv = out_of_memory(e);
     }
@@ -150,12 +151,27 @@ static int complete_snapshot(struct snapshotter *s, struct copier *c, struct err
     return rv;
 }
 
+static int complete_despite_outages(struct snapshotter *s, struct copier *c, struct err *e)
+{
+    struct err why;
+    int rv;
+
+    do {
+        rv = complete_snapshot(s, c, &why);
+    } while (copier_tries_again(c, rv, &why));
+    return rv == DUST_OK ? rv : err_set(e, rv, "%s", why.text);
+}
+
 /* Uploads a whole snapshot of what copy_start_take has given, and closes `db`. */
 static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinned, const struct source_list *list,
     const struct snapshot_id *previous, struct err *e)
 {
     const struct node_version *v = &pinned->version;
-    struct copier c = {.d = s->d, .archive = &s->archive, .id = {v->index, wall_clock_us(), s->member}};
+    struct copier c = {.d = s->d,
+        .archive = &s->archive,
+        .id = {v->index, wall_clock_us(), s->member},
+        .begun_ms = clock_ms(),
+        .doubts_pieces = s->checker.damage == DAMAGE_SNAPSHOT};
     int rv;
 
     if (previous != NULL && previous->index == c.id.index && previous->time_us >= c.id.time_us) {
@@ -185,7 +201,7 @@ static int upload(struct snapshotter *s, sqlite3 *db, const struct pinned *pinne
         remove_unfinished(s, &c.id, c.pieces); /* the log needs the room */
     }
     if (rv == DUST_OK) {
-        rv = complete_snapshot(s, &c, e);
+        rv = complete_despite_outages(s, &c, e);
     }
     if (rv == DUST_OK) {
         s->is_upload_failing = false;
