@@ -2,6 +2,8 @@
 
 Usage: bad_buckets.py FIRST LAST [DUST]
 
+DUST is another build of the command, which then restores what this one has archived.
+
 Real clusters write the archives of STORIES once, through those faults, and the model notes the state after each commit
 with its time and index. A run copies one archive, removes any one object or none, and may put back an earlier `latest`,
 as an archiver leaves it when it dies. It then restores to the end, a time or an index, or starts with
@@ -94,7 +96,7 @@ class Command:
         return self.call("restore", url, f"{place}/" if self.is_directory else place / "app.db", *flags)
 
     def member_flags(self, place):
-        where = ["--data", str(place)] if self.is_directory else ["--db", str(place / "app.db")]
+        where = ["--data", str(place), "--no-restart"] if self.is_directory else ["--db", str(place / "app.db")]
         return [*where, "--bind", "127.0.0.1:0", "--election", "100ms"]
 
 
@@ -213,12 +215,12 @@ STORIES = [plain, rolled_back, late_archiver, short_lived_copy, several, first_h
 class Story:
     """An archive, and the truth about it."""
 
-    def __init__(self, tell, program, folder):
+    def __init__(self, tell, folder):
         self.name, self.generations, self.points, self.processes = tell.__name__, 0, [], []
         self.latests, self.origins = collections.defaultdict(list), {}
         with FakeS3() as self.s3:
             make_flaky(self.s3, self.name, WRITE_FAULTS, 0.03)
-            self.dust = Command(program, self.s3, folder, self.name.startswith("several"))
+            self.dust = Command(DUST, self.s3, folder, self.name.startswith("several"))
             try:
                 tell(self)
             finally:
@@ -290,7 +292,9 @@ class Run:
 
     def judge(self, done, place, point, may_end_early):
         if done.returncode != 0:
-            if not self.lost and (point is self.end or not re.search(EXPECTED_REFUSALS, done.stderr)):
+            has_expired = not self.story.s3.keys(f"p/{point.generation:04}/")
+            is_expected = has_expired or (point is not self.end and re.search(EXPECTED_REFUSALS, done.stderr))
+            if not self.lost and not is_expected:
                 return "violation: fails although nothing is lost"
             return "refused"
         state = state_in(place)
@@ -337,9 +341,9 @@ class Run:
 
 def play(seeds, program=DUST):
     """Counts the outcomes."""
-    with tempfile.TemporaryDirectory() as top, concurrent.futures.ThreadPoolExecutor(4) as pool:
+    with tempfile.TemporaryDirectory() as top, concurrent.futures.ThreadPoolExecutor(8) as pool:
         needed = sorted({seed % len(STORIES) for seed in seeds})
-        tell = functools.partial(Story, program=program, folder=top)
+        tell = functools.partial(Story, folder=top)
         stories = dict(zip(needed, pool.map(tell, [STORIES[number] for number in needed])))
 
         def run(seed):

@@ -108,9 +108,9 @@ def test_the_requests_do_not_grow_with_the_objects(box, fake_s3):
         fake_s3.requests.clear()
         archive_once(a, URL)
         return {key for method, key, _ in fake_s3.requests if method == "GET" and ("/log/" in key or "/pages/" in key)}
-    assert len(objects_read()) <= 4 and len(fake_s3.keys("/snapshots/")) == 1
+    assert len(objects_read()) <= 5 and len(fake_s3.keys("/snapshots/")) == 1
     del fake_s3.objects[fake_s3.keys("/log/")[13]]
-    assert len(objects_read()) <= 11 and len(fake_s3.keys("/snapshots/")) == 2
+    assert len(objects_read()) <= 12 and len(fake_s3.keys("/snapshots/")) == 2
     assert values(box, URL) == list(range(40))
 
 

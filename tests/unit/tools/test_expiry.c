@@ -111,8 +111,12 @@ static int memory_list(
     (void)e;
     for (size_t i = 0; i < n_objects; i++) {
         const char *name = objects[i].name.text;
+        char top[sizeof "0001"];
 
-        if (strncmp(name, folder, n) == 0 && name[n] == '/' && strcmp(name + n + 1, after) > 0 &&
+        snprintf(top, sizeof top, "%.4s", name);
+        if (n == 0) {
+            listed(ctx, top, SIZE_UNLISTED);
+        } else if (strncmp(name, folder, n) == 0 && name[n] == '/' && strcmp(name + n + 1, after) > 0 &&
             !listed(ctx, name + n + 1, SIZE_UNLISTED)) {
             break;
         }
@@ -337,6 +341,21 @@ static void test_a_generation_stays_for_its_own_retention(void **state)
     assert_predecessor_goes_on(22, 20 * DAY_MS);
 }
 
+static void test_so_does_one_that_has_lost_its_object_in_clusters(void **state)
+{
+    (void)state;
+    archive_days(1, 2);
+    put(name_in_generation(1, "latest"), (struct header){.kind = OBJECT_LATEST}, NULL);
+    assert_int_equal(retention_put(&archive, 1, 20 * DAY_MS, false, NULL), DUST_OK);
+    archive.generation = (struct generation){.number = 3, .created_us = DAY_US(2)};
+    archive_days(2, 21);
+    assert_int_equal(expire(), DUST_OK);
+    assert_true(has(name_of_log(1, 5)));
+    archive_days(22, 22);
+    assert_int_equal(expire(), DUST_OK);
+    assert_memory_equal(objects[0].name.text, "0003/", 5);
+}
+
 int main(void)
 {
     const struct CMUnitTest tests[] = {
@@ -348,6 +367,7 @@ int main(void)
         cmocka_unit_test_setup_teardown(test_a_full_target_gets_its_marker_afterwards, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_generation_stays_for_its_successors_retention, set_up, tear_down),
         cmocka_unit_test_setup_teardown(test_a_generation_stays_for_its_own_retention, set_up, tear_down),
+        cmocka_unit_test_setup_teardown(test_so_does_one_that_has_lost_its_object_in_clusters, set_up, tear_down),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

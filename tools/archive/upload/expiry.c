@@ -413,6 +413,16 @@ static int expire_generation(
     return rv;
 }
 
+/* Can a generation without its object in clusters/ still be restored, and is it within its retention? */
+static bool is_worth_keeping(
+    const struct removal *r, const struct ancestry *y, const struct retention *retention, uint64_t now_us)
+{
+    bool had_wrong_clock = retention->written_us > wall_clock_us() + CLOCK_TOLERANCE_US;
+    uint64_t keep_ms = time_to_keep(y->limits, retention->keep_ms, &r->snapshots);
+
+    return r->snapshots.n != 0 && !had_wrong_clock && retention->written_us + keep_ms * 1000 > now_us;
+}
+
 /* Deletes the rest of a generation that lacks its object in clusters/. If its deletion was interrupted, that object was
  * the first to go, and `latest` is the last. But the object may also have been lost, so a generation that can still be
  * restored stays for its retention. */
@@ -430,9 +440,7 @@ static int finish_generation(
         if (rv == DUST_OK) {
             rv = read_retention(a, y, &retention, e);
         }
-        if (rv == DUST_OK &&
-            (r.snapshots.n == 0 ||
-                retention.written_us + time_to_keep(y->limits, retention.keep_ms, &r.snapshots) * 1000 <= now_us)) {
+        if (rv == DUST_OK && !is_worth_keeping(&r, y, &retention, now_us)) {
             rv = remove_generation(&r, e);
         } else {
             x->has_kept_rest = true;
