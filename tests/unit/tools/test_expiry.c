@@ -117,7 +117,7 @@ static int memory_list(
         if (n == 0) {
             listed(ctx, top, SIZE_UNLISTED);
         } else if (strncmp(name, folder, n) == 0 && name[n] == '/' && strcmp(name + n + 1, after) > 0 &&
-            !listed(ctx, name + n + 1, SIZE_UNLISTED)) {
+                   !listed(ctx, name + n + 1, SIZE_UNLISTED)) {
             break;
         }
     }
