@@ -40,6 +40,8 @@ SECOND_TIER = [
     "tests/run/test_probe.py::test_only_the_machine_with_the_application_answers_200",
     "tests/run/test_rolling_upgrade.py::test_the_doctors_of_both_releases_warn_of_nothing_new",
     "tests/run/test_setup.py::test_a_rehearsal_sends_a_test_alert_and_fails_if_that_is_not_delivered",
+    "tests/run/test_interrupted_files.py", "tests/archive/test_lost_records.py::test_also_on_a_real_server",
+    "tests/archive/test_flaky_storage.py::test_a_listing_that_takes_longer_than_the_first_time_out",
     "tests/run/test_first_start.py", "tests/run/test_pause_beside_client.py",
     "tests/run/test_rolling_upgrade.py::test_the_holder_is_upgraded_first_and_killed_again",
     "tests/cluster/test_instances.py::test_a_hundred_jobs_in_a_row",
@@ -47,7 +49,9 @@ SECOND_TIER = [
     "tests/run/test_fail_closed.py::test_a_writer_that_is_hidden_at_each_call",
     "tests/run/test_stalls.py::test_a_program_that_exits_after_a_steady_run_starts_again_in_place",
 ]
-FIRST_TIER_TOO = ["tests/faults/test_faults.py::test_mixed[3]",
+FIRST_TIER_TOO = ["tests/changes/test_feed_storage.py", "tests/http/test_data_scripts.py",
+                  "tests/http/test_old_protocol.py",
+                  "tests/faults/test_faults.py::test_mixed[3]",
                   "tests/faults/test_faults.py::test_a_server_that_hangs_and_crashes",
                   "tests/run/test_first_start.py::test_an_opened_file_is_only_imported",
                   "tests/run/test_first_start.py::test_a_backup_has_it"]
@@ -72,6 +76,8 @@ SUITES_OF_FOLDER = {
 SOAK_ONLY = {
     "tests/packages/": "It builds every package and boots an Arm machine, which takes more than an hour.",
     "tests/run/test_alert_incidents.py": "It waits 20 minutes for real alerts. unit/alert has a model of them.",
+    "tests/archive/test_bad_buckets.py::test_five_hundred_runs":
+        "It repeats test_a_few_runs with more seeds, for four minutes.",
     "tests/sql/test_through_view_old.py": "It repeats test_through_view.py with another version of SQLite.",
     "tests/changes/test_decoder.py::test_19000_more_random_transactions":
         "It repeats test_1000_random_transactions with more seeds, for eight minutes of processor time.",
