@@ -78,6 +78,8 @@ SOAK_ONLY = {
     "tests/run/test_alert_incidents.py": "It waits 20 minutes for real alerts. unit/alert has a model of them.",
     "tests/archive/test_bad_buckets.py::test_five_hundred_runs":
         "It repeats test_a_few_runs with more seeds, for four minutes.",
+    "tests/faults/test_address_faults.py::test_two_machines_never_have_the_address":
+        "It waits through many failovers. The other tests of its file try each rule once.",
     "tests/sql/test_through_view_old.py": "It repeats test_through_view.py with another version of SQLite.",
     "tests/changes/test_decoder.py::test_19000_more_random_transactions":
         "It repeats test_1000_random_transactions with more seeds, for eight minutes of processor time.",

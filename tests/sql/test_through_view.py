@@ -35,6 +35,10 @@ LEFT_OUT = {
         "test_left_with_a_folder_that_cannot_be_removed", "test_opened_while_this_process_makes_it_leave",
         "test_the_lock_of_a_joiner_is_its_descriptors", "test_exclusive_before_it_is_a_member",
     ]),
+    "It reads the SQL in dust_log, and the view records none.": (BOTH, [
+        "test_failed_statements_are_left_out", "test_rollback_to_takes_statements_out",
+        "test_where_errors_are_not_seen_only_writes_that_changed_no_row_are_left_out",
+    ]),
     "It tests other functions of dust, which the program lacks.": (BOTH, [
         "test_functions_of_the_programs_own", "test_interrupt_a_wait", "test_stored_sql_writes_no_file",
         "test_a_replicated_schema_does_not_change_the_cluster", "test_the_programs_own_statement_works",
