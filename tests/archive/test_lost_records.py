@@ -114,7 +114,8 @@ def test_a_generation_that_has_lost_its_only_snapshot_is_not_passed_over(box, ur
 
 def test_other_folders_are_no_generations(box, url):
     (folder_of(url) / "2024").mkdir(parents=True)
-    (folder_of(url) / "2024" / "photo.jpg").write_text("x")
+    for name in "2024/photo.jpg", "2024/latest", "2025":
+        (folder_of(url) / name).write_text("x")
     first_generation(box, url, 1)
     assert objects(url, "clusters") == ["clusters/0001"] and values(box, url) == [1]
 

@@ -97,6 +97,18 @@ def test_restore_from_and_to_a_stream(box, member):
     assert rows_in(box, pipe(box, "restore", "-", "-", data=copy), "SELECT count(*) FROM t") == [(1,)]
 
 
+def test_a_stream_that_may_lack_commits_is_refused(box, member):
+    sql(member, "CREATE TABLE t(x)")
+    with contextlib.closing(sqlite3.connect(box.path("wal.db"), isolation_level=None)) as db:
+        db.executescript("PRAGMA journal_mode = WAL; CREATE TABLE t(x)")
+        for path, beside in (member, "a.db-dust"), (box.path("wal.db"), "wal.db-wal"):
+            done = subprocess.run(["sh", "-c", '"$0" restore - "$1" < "$2"', DUST, box.path("new.db"), path],
+                                  env=child_env(), capture_output=True, text=True, timeout=60 * SLOW, check=False)
+            assert done.returncode == 1 and beside in done.stderr
+    own = subprocess.run(["cat", member], capture_output=True, check=True).stdout
+    assert "member's own file" in pipe(box, "restore", "-", "new.db", data=own, code=1)
+
+
 def dump_of(path):
     return subprocess.run(["sqlite3", path, ".dump"], capture_output=True, check=True).stdout
 
@@ -133,6 +145,10 @@ def test_bad_input_changes_nothing(box, member):
                         (table + b"\n.mode csv\n", "line 3: this is a command of the sqlite3 shell"),
                         ("CREATE\u00a0TABLE t(x);".encode(), "no-break space"),
                         (table + b"DELETE FROM t", "line 2: the last statement writes"),
+                        (table + b"INSERT INTO t VALUES('a;", "Is it cut"), (table + b"INS", "Is it cut"),
+                        (table + b"CREATE TRIGGER x AFTER INSERT ON t BEGIN SELECT 1;", "Is it cut"),
+                        (table + b"-- */\n/* the", "Is it cut"),
+                        (dump.replace(b"COMMIT;", b"ROLLBACK; -- due to errors") + dump, "damaged"),
                         (table + b"-- rows\rINSERT INTO t VALUES(1);\r", "CR alone"),
                         (dump.decode().encode("utf-16"), "UTF-16"), (gzip.compress(dump), "gzip")]:
         assert cause in pipe(box, "sql", member, data=data, code=1)

@@ -45,10 +45,11 @@ def db(box):
 
 def test_no_control_characters_reach_a_terminal(box, db):
     text = b"\x1b[31m\x07\x7f\xc2\x9b\x9b\xe9end"
-    dust("sql", b"INSERT INTO t VALUES('%s')" % text, db)
+    valid = text.decode(errors="ignore").encode()  # `dust sql` refuses the rest
+    dust("run", "--db", db, "--", "sqlite3", db, b"INSERT INTO t VALUES('%s')" % text)
     odd = os.fsencode(box.path("")) + text
-    for args in (("sql", "SELECT * FROM t", db), ("sql", b'SELECT 1 AS "%s"' % text, db), ("log", db),
-                 ("sql", b'SELECT * FROM "%s"' % text, db), ("sql", "SELECT * FROM t", db, "--json"), (text,),
+    for args in (("sql", "SELECT * FROM t", db), ("sql", b'SELECT 1 AS "%s"' % valid, db), ("log", db),
+                 ("sql", b'SELECT * FROM "%s"' % valid, db), ("sql", "SELECT * FROM t", db, "--json"), (text,),
                  ("status", odd), ("key", odd + b".key"), ("start", odd, "--bind", "127.0.0.1:0"),
                  ("serve", box.path("new.db"), "--bind", text)):
         shown = on_terminal(*args)

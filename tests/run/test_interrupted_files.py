@@ -1,7 +1,9 @@
 """A backup or a restore that is killed while it writes out the files can be repeated."""
+import os
 import shutil
 import signal
 import subprocess
+from pathlib import Path
 
 import tool
 from cluster import DUST, child_env, plain, wait_until
@@ -45,3 +47,16 @@ def test_killed_between_the_databases_and_the_files(box):
     plain(str(dest / "app.db"), "CREATE TABLE later(x)")
     assert "already exists" in tool.run("restore", url, "out/", cwd=folder, code=1)
     assert plain(str(dest / "app.db"), "SELECT count(*) FROM later") == [(0,)]
+
+
+def test_a_restore_that_cannot_write_the_files_leaves_nothing(box):
+    os.mkdir(box.path("uploads"))
+    Path(box.path("uploads/large")).write_bytes(os.urandom(3000000))
+    tool.run("run", "--db", "app.db", "--files", "uploads", "--lock", "app", "--bind", "127.0.0.1:0", "--",
+             "sqlite3", "app.db", "CREATE TABLE t(x)", cwd=box.dir)
+    tool.run("backup", "copy.db", "app.db", cwd=box.dir)
+    os.mkdir(box.path("new"))
+    restore = ["restore", "copy.db", "new/app.db", "--bind", "127.0.0.1:0"]
+    limited = subprocess.run(["prlimit", "--fsize=1000000", DUST, *restore], cwd=box.dir, env=child_env())
+    assert limited.returncode == 1 and os.listdir(box.path("new")) == []
+    tool.run(*restore, cwd=box.dir)

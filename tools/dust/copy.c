@@ -178,6 +178,15 @@ static int restore_from_file(const struct request *r, const char *real, int *fil
     if (rv == EXIT_OK) {
         *files_status = copy_files(&staged, saved_files_companion(args[0], companion), false);
     }
+
+    /* A database without its files would pass for restored, and block the next try. */
+    if (rv == EXIT_OK && *files_status != EXIT_OK && *files_status != EXIT_INCOMPLETE) {
+        rv = *files_status;
+    }
+    if (rv != EXIT_OK) {
+        unfinished_discard();
+        return rv;
+    }
     rv = unfinished_publish(rv);
     if (rv == EXIT_OK) {
         saved_owners_give_one(real);

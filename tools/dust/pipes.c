@@ -6,6 +6,7 @@
 #include <poll.h>
 #include <signal.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
@@ -24,6 +25,7 @@
 #include "tools/dust/temporary.h"
 #include "tools/dust/unfinished.h"
 #include "vfs/format/mark.h"
+#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
 
@@ -171,6 +173,10 @@ static int check_size(int fd)
         return complain(EXIT_FAILED, "the input is %s" NOTHING_RESTORED,
             format != NULL ? format : "not a SQLite database. If it is a dump, load it with `dust sql app.db < FILE`");
     }
+    if (mark_read(header, NULL) == MARK_DUST) {
+        return complain(EXIT_FAILED, "the input is a member's own file, which can lack commits. Pipe `dust backup - "
+                                     "app.db` instead, or name the file" NOTHING_RESTORED);
+    }
     if (header_page_size(header) == 0 || size % header_page_size(header) != 0) {
         return complain(EXIT_FAILED,
             "the input is cut or damaged: it ends inside a page, after %" PRId64 " bytes" NOTHING_RESTORED,
@@ -209,7 +215,29 @@ static int check_content(const char *path)
     return rv;
 }
 
-int pipes_receive(void)
+/* If the input is redirected from a database in use, its last commits may be in files beside it, which a stream lacks. */
+static int check_is_alone(void)
+{
+    static const char *const suffixes[] = {"-wal", "-journal", DATA_SUFFIX};
+    char link[32], path[PATH_MAX], beside[PATH_MAX + 16];
+    struct stat st;
+
+    snprintf(link, sizeof link, "/proc/self/fd/%d", input.fd);
+    if (fstat(input.fd, &st) != 0 || !S_ISREG(st.st_mode) || realpath(link, path) == NULL) {
+        return EXIT_OK;
+    }
+    for (size_t i = 0; i < sizeof suffixes / sizeof suffixes[0]; i++) {
+        snprintf(beside, sizeof beside, "%s%s", path, suffixes[i]);
+        if (stat(beside, &st) == 0 && (st.st_size != 0 || S_ISDIR(st.st_mode))) {
+            return complain(EXIT_FAILED,
+                "the input lacks the commits that may be in %s. Name the database instead of -" NOTHING_RESTORED,
+                beside);
+        }
+    }
+    return EXIT_OK;
+}
+
+static int store_input(void)
 {
     int fd = open(input.path, O_RDWR | O_CREAT | O_EXCL | O_CLOEXEC, S_IRUSR | S_IWUSR), rv;
     bool is_read_error = false;
@@ -224,6 +252,16 @@ int pipes_receive(void)
         rv = check_size(fd);
     }
     fd_close(fd);
+    return rv;
+}
+
+int pipes_receive(void)
+{
+    int rv = check_is_alone();
+
+    if (rv == EXIT_OK) {
+        rv = store_input();
+    }
     return rv == EXIT_OK ? check_content(input.path) : rv;
 }
 

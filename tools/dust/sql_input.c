@@ -35,6 +35,7 @@ struct survey {
     uint64_t statements;
     uint64_t transaction_line; /* of the BEGIN that is open, or 0 */
     bool is_opening_only;      /* there is only the first line of a dump, or a part of that */
+    bool is_cut;               /* the last statement ends in its first word, a text or a trigger */
     bool lacks_semicolon;      /* the last statement does, and it may have lost its end */
 };
 
@@ -167,6 +168,23 @@ static bool has_hidden_lines(const char *comments)
     return false;
 }
 
+/* SQLite accepts a comment that is never closed, so the input may have lost any amount. */
+static bool has_open_comment(const char *comments)
+{
+    for (const char *p = comments; *p != '\0'; p++) {
+        if (has_prefix(p, "--")) {
+            p += strcspn(p, "\n") - 1;
+        } else if (has_prefix(p, "/*")) {
+            p = strstr(p + 2, "*/");
+            if (p == NULL) {
+                return true;
+            }
+            p++;
+        }
+    }
+    return false;
+}
+
 static bool ends_transaction(const char *sql)
 {
     if (!begins_with_word(sql, "rollback")) {
@@ -204,6 +222,11 @@ static int survey_statement(const struct sql_input *in, const char *sql, struct 
 
     /* A cut `DELETE FROM t WHERE …` may still be a statement, and would do something else. */
     s->lacks_semicolon = sql[size - 1] != ';' && sql_intent_of(sql) != SQL_READS;
+
+    /* The reader returns what is left at the end, even inside a text or a trigger. */
+    if (in->reader.start == in->reader.end) {
+        s->is_cut = sql[size - 1] == ';' ? !sqlite3_complete(sql) : !begins_with_word(sql, VERBS);
+    }
     return EXIT_OK;
 }
 
@@ -229,8 +252,11 @@ static int check_end(const struct sql_input *in, const struct survey *s, uint64_
             ": the last statement writes, and has no semicolon. Add one, unless the input is cut" NOTHING_RUN,
             in->name, last_line);
     }
-    if (sql_dump_ends_with_errors(in->reader.comments)) {
-        return complain(EXIT_FAILED, "%s, line %" PRIu64 ": " DUMP_HAS_ERRORS, in->name, last_line);
+    if (s->is_cut || has_open_comment(in->reader.comments)) {
+        return complain(EXIT_FAILED,
+            "%s ends inside a statement or a comment, in or after line %" PRIu64
+            ". Is it cut, or is a quote open?" NOTHING_RUN,
+            in->name, last_line);
     }
     return EXIT_OK;
 }
@@ -247,6 +273,9 @@ static int check_all(struct sql_input *in, struct sql_needs *needs)
         if (rv == EXIT_OK && has_hidden_lines(in->reader.comments)) {
             rv = refuse_statement(
                 in, "a comment ends with CR alone, so SQLite would skip what follows. End each line with LF or CRLF");
+        }
+        if (rv == EXIT_OK && sql_dump_ends_with_errors(in->reader.comments)) {
+            rv = complain(EXIT_FAILED, "%s, line %" PRIu64 ": " DUMP_HAS_ERRORS, in->name, last_line);
         }
         if (rv == EXIT_OK && sql != NULL) {
             last_line = in->reader.line;

@@ -129,6 +129,13 @@ int unfinished_publish(int status)
     return rv != EXIT_OK ? rv : status;
 }
 
+void unfinished_discard(void)
+{
+    pthread_mutex_lock(&mutex);
+    end(&staged);
+    pthread_mutex_unlock(&mutex);
+}
+
 /* It takes the first name that no running command has, and so deletes what a killed one has left under it. */
 int unfinished_begin_temporary(const char **path)
 {

@@ -20,6 +20,9 @@ const char *unfinished_destination(const char *path);
  * `status` is the subcommand's exit code, and is returned unless this fails. */
 int unfinished_publish(int status);
 
+/* Deletes the result instead. */
+void unfinished_discard(void);
+
 /* Gives a path in the temporary directory, for data from or to a pipe. Other names may begin with it. */
 int unfinished_begin_temporary(const char **path);
 void unfinished_end_temporary(void);

@@ -55,6 +55,11 @@ static int name_any_object(struct archive *a, struct name *out, struct err *e)
     for (size_t i = 0; rv == DUST_NOTFOUND && i < sizeof markers / sizeof markers[0]; i++) {
         *out = name_in_generation(a->generation.number, markers[i]);
         rv = target_get(a->target, out->text, OBJECT_HEADER_SIZE, &a->stored, e);
+
+        /* Somebody else's folder 2024 may have a file with such a name too. */
+        if (rv == DUST_OK && !object_has_magic(&a->stored)) {
+            rv = DUST_NOTFOUND;
+        }
     }
     return rv;
 }

@@ -362,3 +362,8 @@ int object_decode(
     }
     return len != 0 ? get_body(c, name, stored->data, h->key, body, e) : DUST_OK;
 }
+
+bool object_has_magic(const struct buffer *stored)
+{
+    return stored->len >= AT_FORMAT && memcmp(stored->data, MAGIC, AT_FORMAT) == 0;
+}

@@ -81,4 +81,7 @@ int object_decode_header(
 int object_decode(
     struct codec *c, const char *name, struct buffer *stored, struct header *h, struct buffer *body, struct err *e);
 
+/* Do these bytes begin as an object does, of any format? */
+bool object_has_magic(const struct buffer *stored);
+
 #endif

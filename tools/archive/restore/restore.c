@@ -174,8 +174,23 @@ static int check_has_beginning(struct restore *s, bool *is_whole, struct err *e)
     return is_damage(rv) ? DUST_OK : rv;
 }
 
+/* Returns the first index to which the generation's first snapshot leads, or 0 if that is not known. With several
+ * databases, that is later than the start of the log. */
+static uint64_t first_restorable(struct restore *s)
+{
+    const struct snapshot_list *all = &s->catalog.snapshots;
+    struct header h;
+    struct err e;
+
+    if (all->n == 0 || archive_get_header(&s->archive, name_of_snapshot(s->archive.generation.number, &all->at[0].id),
+                           &h, &e) != DUST_OK) {
+        return 0;
+    }
+    return manifest_first_point(&h);
+}
+
 /* Refuses a time between the end of the archive's generation, which is the located point, and the generation `next`. */
-static int between_generations(const struct restore *s, unsigned next, struct err *e)
+static int between_generations(const struct restore *s, unsigned next, uint64_t first_point, struct err *e)
 {
     const struct located *l = &s->located;
     char time[TIME_TEXT_SIZE];
@@ -185,8 +200,8 @@ static int between_generations(const struct restore *s, unsigned next, struct er
         "last point before the gap (%s)",
         s->archive.generation.number, time_text(l->point.head_time_us, time));
     if (next != 0) {
-        err_add(e, ", or --generation %u --index %" PRIu64 " for the first one after it (%s)", next, l->oldest_index,
-            time_text(l->oldest_time_us, time));
+        err_add(e, ", or --generation %u --index %" PRIu64 " for the first one after it (about %s)", next,
+            first_point > l->oldest_index ? first_point : l->oldest_index, time_text(l->oldest_time_us, time));
     }
     return DUST_REFUSED;
 }
@@ -197,12 +212,16 @@ static int locate_backwards(struct restore *s, const struct numbers *all, unsign
     const struct restore_request *r = s->request;
     bool has_gap = false;
     unsigned next = 0;
+    uint64_t first_point = 0; /* of `next` */
     int rv = locate_in(s, number, number != all->at[0], e);
 
     while ((rv == DUST_VOID || rv == DUST_NOTFOUND) && (number = predecessor(s, all)) != 0) {
         bool is_whole;
 
-        next = rv == DUST_NOTFOUND ? s->archive.generation.number : next;
+        if (rv == DUST_NOTFOUND) {
+            next = s->archive.generation.number;
+            first_point = first_restorable(s);
+        }
         rv = check_has_beginning(s, &is_whole, e);
         if (rv != DUST_OK) {
             return rv;
@@ -213,10 +232,10 @@ static int locate_backwards(struct restore *s, const struct numbers *all, unsign
                   (number != s->archive.generation.earlier && number + 1 != s->archive.generation.number);
         rv = locate_in(s, number, number != all->at[0], e);
     }
-    s->located.gaps += has_gap;
+    s->located.gaps += has_gap && r->wanted != WANTED_TIME; /* a gap can hide only a later match of a text */
     if (rv == DUST_OK && has_gap && r->wanted == WANTED_TIME && s->located.is_end &&
         r->value > s->located.point.head_time_us) {
-        return between_generations(s, next, e);
+        return between_generations(s, next, first_point, e);
     }
     return rv;
 }

@@ -320,7 +320,13 @@ static int list(struct target *t, const char *folder, const char *after, listed_
             struct stat st;
 
             // NOLINTNEXTLINE(clang-analyzer-unix.StdCLibraryFunctions): an open directory has a descriptor
-            if (!listed(ctx, name, fstatat(dirfd(dir), name, &st, 0) == 0 ? (uint64_t)st.st_size : SIZE_UNLISTED)) {
+            bool is_known = fstatat(dirfd(dir), name, &st, 0) == 0;
+
+            /* Of the root, only the folders are wanted. */
+            if (folder[0] == '\0' && is_known && !S_ISDIR(st.st_mode)) {
+                continue;
+            }
+            if (!listed(ctx, name, is_known ? (uint64_t)st.st_size : SIZE_UNLISTED)) {
                 break;
             }
         }
