@@ -123,7 +123,7 @@ def test_a_paused_sender_does_not_go_on(nodes, receiver):
     receiver.await_id(4)
     nodes[0].serve.thaw()
     nodes[0].serve.says("could not renew the lock in time")
-    insert(nodes[0], 5)
+    insert(nodes[1], 5)  # the thawed member may still take itself for the leader, and so have a commit aborted
     assert receiver.await_id(5) == [1, 2, 3, 4, 5]
     assert receiver.senders() == [first, member_id(holder_of(nodes[1:]))]
 

@@ -140,13 +140,14 @@ def auth(box, data):
 def test_passwords_are_read_as_written(box):
     entries = [json.dumps({"username": name, "password": RARE, "perms": ["all"]}, ensure_ascii=escaped).encode()
                for name, escaped in [("zoë", False), ("zoé", True)]]
-    by_hand = b"// old\n{'username': 'old', /* Latin-1 */ 'password': 'Zo\xeb', 'perms': ['all',], 'x': TRUE,},"
+    by_hand = b"// old\n{'username': 'old', /* by hand */ 'password': 'Zo\xc3\xab', 'perms': ['all',], 'x': TRUE,},"
     server = Server(box, flags=auth(box, b"[%s, %s, %s];" % (*entries, by_hand))).up()
     for name in "zoë", "zoé":
         assert server.get("/status", login=f"{name}:{RARE}").status == 200
         assert server.get("/status", login=f"{name}:" + RARE.replace("\U0002dc01", "\ufffd")).status == 401
-    latin = {"Authorization": "Basic " + base64.b64encode(b"old:Zo\xeb").decode()}
-    assert server.get("/status", headers=latin).status == 200
+    for password, status in (b"Zo\xc3\xab", 200), (b"Zo\xeb", 401):
+        header = {"Authorization": "Basic " + base64.b64encode(b"old:" + password).decode()}
+        assert server.get("/status", headers=header).status == status
 
 
 @pytest.mark.parametrize("password, cause", [(br'"a\u0000b"', "without a NUL"), (br'"\ud800"', "surrogate"),
