@@ -105,6 +105,23 @@ def test_a_test_copy_does_not_win_by_losing_its_record(box, url):
     assert "clusters/0002" in objects(url) and values(box, url) == [1, 2]
 
 
+def test_a_test_copy_does_not_win_by_a_hole_in_the_log_of_the_cluster_that_goes_on(box, url):
+    a = first_generation(box, url, 1)
+    markers = {path: path.read_bytes() for path in (folder_of(url) / "0001" / name for name in ("latest", "retention"))}
+    copy = successor(box, url, "copy")
+    insert(copy, 9)
+    attempt("archive", copy.path, "--to", url, "--once")
+    before = objects(url, "0001/log/")
+    for value in 2, 3:
+        insert(a, value)
+        archive_once(a, url)
+    for path, former in markers.items():  # as if the archiver had died before it wrote them
+        path.write_bytes(former)
+    hole = objects(url, "0001/log/")[len(before)]
+    os.remove(folder_of(url) / hole)
+    assert hole in not_restored(box, url)
+
+
 def test_a_generation_that_has_lost_its_only_snapshot_is_not_passed_over(box, url):
     first_generation(box, url, 1, 2).end()
     archive_once(successor(box, url, "b", "--before", "VALUES(2)"), url)

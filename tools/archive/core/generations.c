@@ -178,6 +178,11 @@ int generation_tail(struct archive *a, unsigned number, struct log_tail *tail, s
     *tail = (struct log_tail){.exists = false};
     a->generation = (struct generation){.number = number};
     rv = log_tail_refresh(a, tail, e);
+
+    /* Following the log ends at a lost object. What comes after that may be all that shows its cluster to be alive. */
+    if (rv == DUST_OK) {
+        rv = log_tail_search(a, tail, NULL, e);
+    }
     a->generation = current;
     tail->exists = tail->exists && rv == DUST_OK;
     return is_damage(rv) ? DUST_OK : rv;
