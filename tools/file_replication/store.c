@@ -303,7 +303,12 @@ void sync_store_begin_version(struct sync *s)
 {
     sql_begin_write(&s->store);
     if (sync_store_read_state(s) && s->stored.token != s->local.token) {
-        err_set(&s->error, DUST_MOVED, "another member has files, and this one had none. They are compared again");
+        /* The store can show a later holder before `dust run` has heard that its lock is lost. */
+        bool is_superseded = s->local.token != 0 && s->stored.token > s->local.token;
+
+        err_set(&s->error, DUST_MOVED, "%s",
+            is_superseded ? SYNC_LOCK_LOST
+                          : "another member has files, and this one had none. They are compared again");
     }
     s->stored.seq++;
 }

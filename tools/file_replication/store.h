@@ -49,6 +49,10 @@ struct file_entry sync_store_get(struct sync *s, const char *key);
 /* Gives a store of an earlier release the present format. The holder calls it before it stores anything. It has no transaction. */
 void sync_store_upgrade(struct sync *s);
 
+/* For the commits that wait for the files. */
+#define SYNC_LOCK_LOST                                                                                                 \
+    "`dust run` has stopped watching them, because it no longer holds the lock. The program has to exit"
+
 /* A new version: begin, put each entry, and commit. The first fails with DUST_MOVED if the directories are to be seeded again. */
 void sync_store_begin_version(struct sync *s);
 void sync_store_put(struct sync *s, const char *key, const struct file_entry *e);

@@ -77,8 +77,7 @@ static void keep_alive(struct sync *s)
 
     if (is_released(w)) {
         /* The text is for the commits that wait for the files (barrier.h). It is not logged. */
-        err_set(sync_error(s), DUST_CLOSED,
-            "`dust run` has stopped watching them, because it no longer holds the lock. The program has to exit");
+        err_set(sync_error(s), DUST_CLOSED, SYNC_LOCK_LOST);
     } else if (w->token != 0) {
         holder_keep_alive(s, &w->holder);
         shared.awaited_ms = holder_awaited_ms(&w->holder);
