@@ -40,6 +40,10 @@ DB_TYPE = sqlite3
 [security]
 INSTALL_LOCK = true
 SECRET_KEY = only-for-this-test
+; Each machine would otherwise add its own, and the doctor would rightly say that the settings differ.
+INTERNAL_TOKEN = only-for-this-test
+[oauth2]
+JWT_SECRET = b25seS1mb3ItdGhpcy10ZXN0LW9ubHktZm9yLXRoaXM
 [cron.update_checker]
 ENABLED = false
 """
@@ -181,7 +185,9 @@ def prepare(site, kind, machines):
 
 
 def is_healthy(m):
-    return m.attempt("dust doctor").returncode == 0
+    done = m.attempt("dust doctor")
+    print(done.stdout if done.returncode != 0 else "", end="")  # pytest shows this after a failure
+    return done.returncode == 0
 
 
 def assert_plain(m, application):
