@@ -27,13 +27,14 @@ list-jobs) cat jobs ;;
 esac
 """
 # A service's main process is a child of its manager, and its control group has the unit's name.
+# The path of a socket has at most 107 bytes, which the full path of the folder may exceed.
 AS_SERVICE = """
 echo 0::/system.slice/shop.service > cgroup
 mount --bind cgroup /proc/$$/cgroup
 mount -t overlay -o lowerdir=more-etc:/etc none /etc
 . ./variables
 exec env -i INVOCATION_ID=$$ MANAGERPID=$PPID PATH="$PWD/bin" DUST_CONFIG_DIR="$DUST_CONFIG_DIR" COLOUR="$COLOUR" \
-    NOTIFY_SOCKET="$PWD/notify" LIBDUST_RUN_OWNS_NOTIFY_SOCKET=1 "$@"
+    NOTIFY_SOCKET=/proc/$$/cwd/notify LIBDUST_RUN_OWNS_NOTIFY_SOCKET=1 "$@"
 """
 
 
