@@ -201,6 +201,9 @@ static int fill_status(struct hosted *h, const struct cell *args, struct rows *r
         status_int(r, "turn_process", (uint64_t)holder.process);
         status_int(r, "turn_age_ms", clock_ms() - holder.since_ms);
     }
+    if (holder.wanted_since_ms != 0) {
+        status_int(r, "turn_wanted_ms", clock_ms() - holder.wanted_since_ms);
+    }
     status_int(r, "messages_in", v.messages_in);
     status_int(r, "messages_out", v.messages_out);
     status_int(r, "bytes_in", v.bytes_in);

@@ -24,8 +24,8 @@ char *textfile_read_again(const char *flag, const char *path, char error[HTTP_ER
 
 static void check_login(struct users *users, const char *authorization)
 {
-    unsigned everyone = users_permissions(users, NULL);
-    unsigned given = users_permissions(users, authorization);
+    unsigned everyone = users_log_in(users, NULL).permissions;
+    unsigned given = users_log_in(users, authorization).permissions;
     char error[HTTP_ERROR_MAX];
 
     check((everyone & ~(unsigned)MAY_ALL) == 0);
@@ -33,9 +33,9 @@ static void check_login(struct users *users, const char *authorization)
     check(given == everyone || (given & LOGGED_IN) != 0);
 
     check(!users_reload(users, "{", error));
-    check(users_permissions(users, authorization) == given);
+    check(users_log_in(users, authorization).permissions == given);
     check(users_reload(users, "[]", error));
-    check(users_permissions(users, authorization) == 0);
+    check(users_log_in(users, authorization).permissions == 0);
 }
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)

@@ -21,7 +21,7 @@ archive_sources = files(
   'aws/authorities.c',
   'aws/aws_config.c', 'aws/aws_endpoint.c', 'aws/aws_signature.c', 'aws/credential_cache.c', 'aws/credential_chain.c',
   'aws/credential_process.c', 'aws/credential_reply.c', 'aws/credential_services.c', 'aws/exchange.c', 'aws/http_client.c',
-  'aws/s3_reply.c',
+  'aws/http_relay.c', 'aws/s3_reply.c',
   'target/s3_request.c', 'target/s3_settings.c', 'target/target.c', 'target/target_directory.c', 'target/target_s3.c',
   'format/manifest.c', 'format/names.c', 'format/object.c',
   'core/ages.c', 'core/archive.c', 'core/catalog.c', 'core/fetcher.c', 'core/generations.c', 'core/inventory.c',

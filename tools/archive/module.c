@@ -37,4 +37,5 @@ __attribute__((visibility("default"))) const struct archive_module dust_archive_
         .send = http_client_send,
         .close = http_client_close,
         .get = http_client_get},
+    .relay = http_relay_send,
 };

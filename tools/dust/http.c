@@ -6,6 +6,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/libraries.h"
+#include "tools/dust/archive_library.h"
 #include "tools/dust/examination.h"
 #include "tools/dust/probe.h"
 #include "tools/dust/ready.h"
@@ -37,6 +38,24 @@ static struct server *server, *probe_server;
 static atomic_uint unwritten;
 static unsigned lost;
 
+static const struct archive_module *with_libcurl;
+
+static void load_libcurl(void)
+{
+    (void)archive_library_load(NULL, 0, &with_libcurl);
+}
+
+static int relay(struct http_relay *r, struct err *e)
+{
+    static pthread_once_t once = PTHREAD_ONCE_INIT;
+
+    pthread_once(&once, load_libcurl);
+    if (with_libcurl == NULL) {
+        return err_set(e, DUST_AGAIN, "this member cannot load " ARCHIVE_MODULE_FILE " and libcurl; its log says why");
+    }
+    return with_libcurl->relay(r, e);
+}
+
 /* Loads the HTTP module, and starts a server if it has an address. */
 static int start(struct http_options options, struct server **out)
 {
@@ -56,6 +75,7 @@ static int start(struct http_options options, struct server **out)
     }
     options.unwritten = &unwritten;
     options.ready = ready_probe;
+    options.relay = relay;
     options.examine_files = examine_files_often;
     *out = module->start(&options, error);
     return *out != NULL ? EXIT_OK : complain(EXIT_FAILED, "%s", error);

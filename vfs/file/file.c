@@ -405,6 +405,9 @@ static int f_control(sqlite3_file *file, int op, void *arg)
         f->takes_no_lease = true;
         f->consistency = f->consistency == CONSISTENCY_CURRENT ? CONSISTENCY_LOCAL : f->consistency;
         return SQLITE_OK;
+    case FCNTL_HOLDS_WRITE_LOCK:
+        *(bool *)arg = file_holds_turn(f);
+        return SQLITE_OK;
     case SQLITE_FCNTL_PDB:
         file_connection(f, *(sqlite3 **)arg);
         return SQLITE_OK;

@@ -280,6 +280,8 @@ void file_pass_turn(struct dfile *f);
 int file_take_place(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms);
 bool file_keep_turn(struct dfile *f, bool sure);
 
+bool file_holds_turn(struct dfile *f);
+
 /* With the turn: hold in slot[0] the version that a writer starts on. */
 void file_pin_to_write(struct dfile *f);
 

@@ -76,7 +76,7 @@ int file_take_place(struct dfile *f, uint32_t timeout_ms, uint32_t lease_ms)
     return rv;
 }
 
-static bool holds_turn(struct dfile *f)
+bool file_holds_turn(struct dfile *f)
 {
     return store_attached(f->store) || remote_has_turn(f) ? remote_turn_held(f) : turn_held(&f->db->turn, &f->ticket);
 }
@@ -258,7 +258,7 @@ static int lock_shared(struct dfile *f)
             store_unpin(f->store, &f->snap);
             return waiting_refuse(f);
         }
-        if (!f->has_turn || !holds_turn(f)) {
+        if (!f->has_turn || !file_holds_turn(f)) {
             break;
         }
         pin_with_turn(f);
@@ -422,7 +422,7 @@ static int lock_reserved(struct dfile *f)
             return file_fail(f, &lost, false);
         }
     }
-    if (f->has_turn && !holds_turn(f)) {
+    if (f->has_turn && !file_holds_turn(f)) {
         file_pass_turn(f); /* it took too long */
     }
     if (!f->has_turn) {

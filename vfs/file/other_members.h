@@ -10,6 +10,9 @@
  * level to `local`. */
 #define FCNTL_NO_READ_LEASE 0x64757376
 
+/* Sets the bool at its argument to whether the connection holds the write lock, for which the writers of all members wait. */
+#define FCNTL_HOLDS_WRITE_LOCK 0x64757377
+
 struct dfile;
 
 /* As replicator.confirm_read, in whichever process hosts the member. */

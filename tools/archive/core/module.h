@@ -13,6 +13,7 @@
 #include "raft/identity/database_name.h"
 #include "raft/identity/key.h"
 #include "tools/archive/aws/http_client.h"
+#include "tools/archive/aws/http_relay.h"
 #include "tools/archive/target/target.h"
 #include "tools/common/selection.h"
 
@@ -260,6 +261,7 @@ struct archive_module {
     int (*verify)(const struct reader *r, progress_fn progress, struct err *e);
 
     struct http_client_functions http; /* for the webhook, because only this library has libcurl */
+    http_relay_fn *relay;
 };
 
 #endif

@@ -194,7 +194,7 @@ static void finish(struct event_stream *s, unsigned status, const char *why)
 
 static bool is_permitted(const struct event_stream *s)
 {
-    return s->server->users == NULL || (users_permissions(s->server->users, s->authorization) & MAY_QUERY) != 0;
+    return s->server->users == NULL || (users_log_in(s->server->users, s->authorization).permissions & MAY_QUERY) != 0;
 }
 
 /* Notices a client that has gone. If it has only closed its side, a heartbeat becomes due, because only sending

@@ -128,9 +128,13 @@ static bool is_own_host(const struct http_request *r, const char *host)
 
 void access_log_in(struct http_request *r)
 {
+    struct login login = {.user = r->client->user.id};
+
     if (r->server->users != NULL) {
-        r->permissions = users_permissions(r->server->users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION));
+        login = users_log_in(r->server->users, request_header(r, MHD_HTTP_HEADER_AUTHORIZATION));
     }
+    r->permissions = login.permissions;
+    r->user = login.user;
 }
 
 bool access_check_host(struct http_request *r)
@@ -169,6 +173,9 @@ bool access_check_permissions(struct http_request *r, unsigned needed)
     }
     if ((r->permissions & LOGGED_IN) != 0 && sender != NULL && strcmp(sender, "dust-console") == 0) {
         reply_error(r, MHD_HTTP_FORBIDDEN, "this user lacks a permission. Add it in the users file");
+    } else if (r->is_for_libsql) {
+        reply_error(r, MHD_HTTP_UNAUTHORIZED,
+            "the token is missing or wrong, or its user lacks the permission \"query\". Check the server's users file");
     } else {
         reply_empty(r, MHD_HTTP_UNAUTHORIZED);
     }
@@ -233,8 +240,17 @@ bool access_is_stranger(struct http_request *r)
     return !is_exempt(r) && !(atomic_load(&r->server->attached) && client_may_write(r->client, r->server->path));
 }
 
+bool access_may_execute(const struct http_request *r)
+{
+    return r->server->users == NULL || (r->permissions & MAY_EXECUTE) != 0;
+}
+
 bool access_may_read_log(const struct http_request *r)
 {
+    /* The local user of a relayed request is that of the other member, and not the client. */
+    if (r->server->users == NULL && r->is_relayed) {
+        return false;
+    }
     return r->server->users != NULL ? (r->permissions & MAY_BACKUP) != 0 : client_owns_member(r->client);
 }
 
@@ -262,7 +278,8 @@ void access_add_headers(struct http_request *r)
     bool has_users = r->server->users != NULL;
 
     reply_header(r, "Access-Control-Allow-Methods", "OPTIONS, GET, POST");
-    reply_header(r, "Access-Control-Allow-Headers", has_users ? "Content-Type, Authorization" : "Content-Type");
+    reply_header(r, "Access-Control-Allow-Headers",
+        has_users || r->is_for_libsql ? "Content-Type, Authorization" : "Content-Type");
     if (r->is_for_events) {
         reply_header(r, "Access-Control-Allow-Headers", LAST_EVENT_ID ", Cache-Control");
     }

@@ -37,6 +37,9 @@ bool access_check_directory(struct http_request *r, const char *path);
 /* For a route that is open to all local users: is this one of those who may use no other? */
 bool access_is_stranger(struct http_request *r);
 
+/* For a route that needs only the permission to query: may the request also write? */
+bool access_may_execute(const struct http_request *r);
+
 /* May the request see the SQL in dust_log? */
 bool access_may_read_log(const struct http_request *r);
 

@@ -24,7 +24,7 @@ struct http_database {
     struct sessions *sessions;
     struct queue *queue;
 
-    struct combining combining;
+    struct combining combining, combining_of_streams;
 
     /* rqlite has one write connection, so a statement that sets neither value reports those of an earlier request. */
     _Atomic int64_t last_insert_id, rows_affected;

@@ -18,7 +18,9 @@
 #define HTTP_MODULE_SYMBOL "dust_http_module"
 #define HTTP_ERROR_MAX 1024
 
+struct err;
 struct findings;
+struct http_relay;
 struct server;
 
 struct probe_answer {
@@ -47,6 +49,9 @@ struct http_options {
 
     /* Adds the doctor's findings about files (tools/dust/examination.h). Any thread. */
     void (*examine_files)(const char *path, const char *first, int64_t member, struct findings *out);
+
+    /* http_relay_send (tools/archive/aws/http_relay.h), whose library is loaded at the first call. */
+    int (*relay)(struct http_relay *r, struct err *e);
 
     /* Makes this the server of --probe, which has only the routes that hold no data, and takes every client for a stranger.
      * `first` is NULL until the member is open. Any thread. */

@@ -10,7 +10,7 @@
 #include <string.h>
 
 #include "tools/http/core/params.h"
-#include "vfs/util/disk_room.h"
+#include "tools/http/util/output.h"
 
 #define STREAM_BLOCK ((size_t)64 << 10)
 #define STORED_UNCHECKED ((uint64_t)1 << 20)
@@ -66,6 +66,32 @@ static bool is_from_event_source(const struct http_request *r)
     return accept != NULL && strcasestr(accept, TYPE_EVENTS) != NULL;
 }
 
+void reply_coded_error(struct http_request *r, unsigned status, const char *code, const char *message)
+{
+    struct output out = {0};
+
+    output_error(&out, code, message);
+    reply_bytes(r, status, TYPE_LIBSQL, out.buffer, out.failed ? 0 : out.size);
+    output_free(&out);
+}
+
+static const char *code_of_status(unsigned status)
+{
+    switch (status) {
+    case MHD_HTTP_UNAUTHORIZED:
+    case MHD_HTTP_FORBIDDEN:
+        return "UNAUTHORIZED";
+    case MHD_HTTP_NOT_FOUND:
+        return "NOT_FOUND";
+    case MHD_HTTP_CONTENT_TOO_LARGE:
+        return "LIMIT_EXCEEDED";
+    case MHD_HTTP_SERVICE_UNAVAILABLE:
+        return "UNAVAILABLE";
+    default:
+        return status < MHD_HTTP_INTERNAL_SERVER_ERROR ? "BAD_REQUEST" : "SERVER_ERROR";
+    }
+}
+
 /* Replies with an error status and a formatted line of text. */
 void reply_error(struct http_request *r, unsigned status, const char *format, ...)
 {
@@ -85,6 +111,10 @@ void reply_error(struct http_request *r, unsigned status, const char *format, ..
         char retry[RETRY_TEXT_MAX];
 
         reply_bytes(r, MHD_HTTP_OK, TYPE_EVENTS, retry, reply_format_retry(text, retry));
+        return;
+    }
+    if (r->is_for_libsql) {
+        reply_coded_error(r, status, code_of_status(status), text);
         return;
     }
     n = strlen(text);
@@ -161,7 +191,6 @@ static void end_stream(void *ctx)
 static const char *reason_to_stop(const struct http_request *r, const struct spool *body)
 {
     struct pollfd client = {.fd = r->socket, .events = POLLRDHUP};
-    struct statvfs disk;
 
     if (body->size < STORED_UNCHECKED) {
         return NULL;
@@ -169,7 +198,7 @@ static const char *reason_to_stop(const struct http_request *r, const struct spo
     if (atomic_load(&r->server->stopping) || poll(&client, 1, 0) > 0) {
         return "the server is stopping, or the client has gone";
     }
-    if (fstatvfs(body->fd, &disk) == 0 && disk_room_bytes(&disk) < body->size) {
+    if (spool_crowds_disk(body)) {
         return "it would take more than half of the free space in the member's state directory";
     }
     return NULL;

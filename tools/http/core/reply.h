@@ -11,6 +11,7 @@
 #define CAUSE_WITHHELD "the member cannot answer. `dust status` shows why"
 
 #define TYPE_JSON "application/json; charset=utf-8"
+#define TYPE_LIBSQL "application/json" /* libSQL's clients read an error only if its type is exactly this */
 #define TYPE_TEXT "text/plain; charset=utf-8"
 #define TYPE_EVENTS "text/event-stream"
 
@@ -22,9 +23,12 @@ struct json_object;
 void reply_empty(struct http_request *r, unsigned status);
 
 /* Plain text: the message and a newline. An EventSource would give up for good at a 503, so on a route for events it gets
- * 200 and the text of reply_format_retry instead. */
+ * 200 and the text of reply_format_retry instead. libSQL's clients get it as JSON, with a code for the status. */
 void reply_error(struct http_request *r, unsigned status, const char *format, ...)
     __attribute__((format(printf, 3, 4)));
+
+/* An error for libSQL's clients, with a code of its own. */
+void reply_coded_error(struct http_request *r, unsigned status, const char *code, const char *message);
 
 /* The end of a stream of events that the client should open again. Returns its length. */
 size_t reply_format_retry(const char *why, char out[RETRY_TEXT_MAX]);

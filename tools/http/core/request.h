@@ -20,6 +20,8 @@ struct http_request {
     int socket;
     struct client *client; /* NULL if the connection is over the limit */
     unsigned permissions;  /* with a users file: those of its login (users.h) */
+    uint64_t user;         /* of its login, or else the id of its local user */
+    bool is_relayed;       /* another member has passed it on */
     bool is_stranger;      /* it is answered only because its route is open to all, so the answer must hold no data */
     const char *method;
     const char *path; /* decoded, without the query */
@@ -30,6 +32,7 @@ struct http_request {
     uint64_t started_us;                  /* by clock_us(), when the body was complete */
     bool is_http_1_0;                     /* so its reply cannot come in chunks */
     bool is_for_events;                   /* its route answers with server-sent events */
+    bool is_for_libsql;                   /* its route is one of libSQL's protocol */
 
     /* Set by reply.h. */
     unsigned status;

@@ -17,12 +17,13 @@
 #define NORMALIZED_MAX 1024
 #define PROBLEM_MAX 400
 #define DEPTH_MAX 32
+#define TOKEN_MIN 16U
 #define PERMISSIONS                                                                                                    \
     "the permissions all, execute, query, status, ready, backup, load, snapshot, remove, leader-ops and ui"
 
 /* Digests have one length, so they can be compared in constant time. */
 struct user {
-    unsigned char digest[DIGEST_SIZE]; /* of "name:password" */
+    unsigned char digest[DIGEST_SIZE]; /* of "name:password", or of a token */
     unsigned permissions;
 };
 
@@ -103,14 +104,81 @@ static int hash_login(const char *login, size_t size, unsigned char digest[DIGES
     return rv;
 }
 
-/* Checks one entry of the users file, and adds it to the list. */
+/* It has a key, so that no token has the digest of a name and a password. Returns GnuTLS's code. */
+static int hash_token(const char *token, unsigned char digest[DIGEST_SIZE])
+{
+    return gnutls_hmac_fast(GNUTLS_MAC_SHA256, "token", strlen("token"), token, strlen(token), digest);
+}
+
+/* A token needs no name with it, so a short one would be easy to guess. It also has to pass through a header unchanged. */
+static bool is_good_token(const char *token)
+{
+    size_t n = 0;
+
+    while (token != NULL && token[n] > ' ' && token[n] <= '~') {
+        n++;
+    }
+    return n >= TOKEN_MIN && token[n] == '\0';
+}
+
+static bool add_token(
+    struct users *users, const char *name, const char *token, unsigned permissions, char problem[PROBLEM_MAX])
+{
+    struct user *user = &users->list[users->n];
+
+    if (!is_good_token(token)) {
+        snprintf(problem, PROBLEM_MAX,
+            "the \"token\" of the user \"%.100s\" needs at least %u printable ASCII characters, and no space. Make one "
+            "with "
+            "`openssl rand -hex 32`",
+            name, TOKEN_MIN);
+        return false;
+    }
+    if (hash_token(token, user->digest) != 0) {
+        snprintf(problem, PROBLEM_MAX, "out of memory");
+        return false;
+    }
+    for (const struct user *other = users->list; other < user; other++) {
+        if (memcmp(other->digest, user->digest, DIGEST_SIZE) == 0) {
+            snprintf(problem, PROBLEM_MAX, "the user \"%.100s\" has another user's \"token\". Give each its own", name);
+            return false;
+        }
+    }
+    user->permissions = permissions;
+    users->n++;
+    return true;
+}
+
+static bool add_password(
+    struct users *users, const char *name, const char *password, unsigned permissions, char problem[PROBLEM_MAX])
+{
+    struct user *user = &users->list[users->n];
+    char *login;
+    int rv;
+
+    if (password == NULL) {
+        snprintf(problem, PROBLEM_MAX,
+            "the user \"%.100s\" needs a \"password\" or a \"token\", as a string without a NUL", name);
+        return false;
+    }
+    snprintf(problem, PROBLEM_MAX, "out of memory");
+    if (asprintf(&login, "%s:%s", name, password) < 0) {
+        return false;
+    }
+    rv = hash_login(login, strlen(login), user->digest);
+    free(login);
+    user->permissions = permissions;
+    users->n++;
+    return rv == 0;
+}
+
+/* Checks one entry of the users file, and adds its password and its token to the list. */
 static bool add_user(struct users *users, const struct json_value *entry, char problem[PROBLEM_MAX])
 {
     const char *name = text_of(json_member(entry, "username"));
     const char *password = text_of(json_member(entry, "password"));
-    struct user *user = &users->list[users->n];
-    char *login;
-    int rv;
+    const struct json_value *token = json_member(entry, "token");
+    unsigned permissions = LOGGED_IN;
 
     /* In a Basic login, the first colon ends the name. */
     if (name == NULL || *name == '\0' || strchr(name, ':') != NULL) {
@@ -123,29 +191,31 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
     }
 
     /* This user stands for every request, with or without a login, so it is not in the list. */
+    if (strcmp(name, "*") == 0 && token != NULL) {
+        snprintf(problem, PROBLEM_MAX,
+            "the user \"*\" is everybody, so its \"token\" would protect nothing. Give it a name");
+        return false;
+    }
     if (strcmp(name, "*") == 0) {
         users->ignores_password = users->ignores_password || (password != NULL && password[0] != '\0');
         return read_permissions(json_member(entry, "perms"), &users->everyone, problem);
     }
-    if (password == NULL) {
-        snprintf(problem, PROBLEM_MAX, "the user \"%.100s\" needs a \"password\", as a string without a NUL", name);
+    if (!read_permissions(json_member(entry, "perms"), &permissions, problem)) {
         return false;
     }
-    snprintf(problem, PROBLEM_MAX, "out of memory");
-    if (asprintf(&login, "%s:%s", name, password) < 0) {
+    if (token != NULL && !add_token(users, name, text_of(token), permissions, problem)) {
         return false;
     }
-    rv = hash_login(login, strlen(login), user->digest);
-    free(login);
-    users->n++;
-    user->permissions = LOGGED_IN;
-    return rv == 0 && read_permissions(json_member(entry, "perms"), &user->permissions, problem);
+    if (token != NULL && json_member(entry, "password") == NULL) {
+        return true;
+    }
+    return add_password(users, name, password, permissions, problem);
 }
 
 /* Builds the users from the file's array. Returns NULL, with the cause in `problem`, if an entry is not valid. */
 static struct users *users_from(const struct json_value *list, char problem[PROBLEM_MAX])
 {
-    size_t n = list->size;
+    size_t n = 2 * (size_t)list->size; /* a password and a token each */
     struct users *users = calloc(1, sizeof *users);
 
     snprintf(problem, PROBLEM_MAX, "out of memory");
@@ -240,13 +310,17 @@ void users_free(struct users *users)
     }
 }
 
-/* Hashes the "name:password" of a Basic Authorization header. Returns false if there is no such header. */
+/* Hashes the token or the "name:password" of an Authorization header. Returns false if it has neither. */
 static bool digest_of_login(const char *authorization, unsigned char digest[DIGEST_SIZE])
 {
-    static const char scheme[] = "Basic ";
+    static const char scheme[] = "Basic ", token_scheme[] = "Bearer ";
     gnutls_datum_t encoded, login;
     int rv;
 
+    if (authorization != NULL && strncasecmp(authorization, token_scheme, strlen(token_scheme)) == 0) {
+        authorization += strlen(token_scheme);
+        return hash_token(authorization + strspn(authorization, " "), digest) == 0;
+    }
     if (authorization == NULL || strncasecmp(authorization, scheme, strlen(scheme)) != 0) {
         return false;
     }
@@ -260,22 +334,25 @@ static bool digest_of_login(const char *authorization, unsigned char digest[DIGE
     return rv == 0;
 }
 
-/* Returns the permissions of a request: those that everyone has, and those of the user whose login matches. */
-unsigned users_permissions(struct users *users, const char *authorization)
+/* A request has the permissions that everyone has, and those of the user whose login matches. */
+struct login users_log_in(struct users *users, const char *authorization)
 {
     unsigned char digest[DIGEST_SIZE];
     bool has_login = digest_of_login(authorization, digest);
-    unsigned permissions;
+    struct login login = {0};
 
     pthread_mutex_lock(&users->mutex);
-    permissions = users->everyone;
+    login.permissions = users->everyone;
 
     /* Compare with every user, and mask instead of branching, so that the time does not show which one matches. */
     for (size_t i = 0; has_login && i < users->n; i++) {
         unsigned matches = gnutls_memcmp(digest, users->list[i].digest, DIGEST_SIZE) == 0;
 
-        permissions |= users->list[i].permissions & (0u - matches);
+        login.permissions |= users->list[i].permissions & (0u - matches);
     }
     pthread_mutex_unlock(&users->mutex);
-    return permissions;
+    if ((login.permissions & LOGGED_IN) != 0) {
+        memcpy(&login.user, digest, sizeof login.user);
+    }
+    return login;
 }

@@ -1,4 +1,4 @@
-/* users - rqlite's users file, and HTTP Basic logins against it.
+/* users - rqlite's users file, and logins against it, with a password (Basic) or a token (Bearer).
  *
  * Any thread. A reload replaces the whole list under a mutex, so a request sees either the old users or the new ones. */
 #ifndef DUST_TOOLS_HTTP_USERS_H
@@ -18,7 +18,12 @@ enum permission {
     MAY_LEADER_OPS = 1 << 8,
     MAY_UI = 1 << 9,
     MAY_ALL = (1 << 10) - 1,
-    LOGGED_IN = 1 << 10 /* the name and the password are right */
+    LOGGED_IN = 1 << 10 /* the name and the password, or the token, are right */
+};
+
+struct login {
+    unsigned permissions;
+    uint64_t user; /* differs for each password and each token, and is the same on all members; 0 without a login */
 };
 
 /* Returns NULL, with the cause and the remedy in `error`, if the file is not a valid users file. */
@@ -31,8 +36,7 @@ bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_M
 /* Does the file give the user "*" a password, which protects nothing? For the thread that reloads. */
 bool users_ignores_password(const struct users *users);
 
-/* What a request with this Authorization header, or NULL, may do. The time taken tells nothing of names or passwords.
- */
-unsigned users_permissions(struct users *users, const char *authorization);
+/* Who has sent this Authorization header, which may be NULL. The time taken tells nothing of names or secrets. */
+struct login users_log_in(struct users *users, const char *authorization);
 
 #endif

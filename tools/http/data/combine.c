@@ -12,7 +12,6 @@
 #define WAIT_MS 20u
 #define LOCK_MS 100
 #define STATEMENTS_MS 100u
-#define OUTCOME_MS 30000u
 
 enum state { WAITING, LEADING, TAKEN, DONE };
 
@@ -20,6 +19,7 @@ struct waiting_insert {
     struct insert *insert;
     enum state state;
     enum combined result;
+    struct change_counts counts; /* after its row was inserted */
     pthread_cond_t changed;
     struct waiting_insert *next;
 };
@@ -30,12 +30,15 @@ static pthread_mutex_t mutex = PTHREAD_MUTEX_INITIALIZER;
 /* ---- the transaction ---- */
 
 /* Runs one request's INSERT in the shared transaction. Returns true only if it has inserted exactly one row. */
-static bool insert_row(struct session *session, struct insert *insert)
+static bool insert_row(struct session *session, struct waiting_insert *w)
 {
-    struct script script = script_start(insert->item);
+    struct script script = script_start(w->insert->item);
     char error[HTTP_ERROR_MAX];
     sqlite3_stmt *stmt;
 
+    if (w->insert->is_of_stream) {
+        change_counter_set(session_counter(session), w->insert->counts);
+    }
     if (script_next(&script, session, &stmt, error) != SQLITE_OK) {
         return false;
     }
@@ -46,14 +49,14 @@ static bool insert_row(struct session *session, struct insert *insert)
         return false;
     }
     session_keep(session, stmt);
-    insert->rowid = sqlite3_last_insert_rowid(session_db(session));
-    return sqlite3_changes64(session_db(session)) == 1;
+    w->counts = change_counter_get(session_counter(session));
+    return sqlite3_changes64(session_db(session)) == 1 && !session_has_broken_key(session);
 }
 
 /* Commits the shared transaction, and returns what has become of its requests. */
 static enum combined commit(struct server *server, struct session *session)
 {
-    _Atomic uint64_t deadline_ms = clock_ms() + OUTCOME_MS;
+    _Atomic uint64_t deadline_ms = clock_ms() + PATIENCE_MS;
     struct patience patience = {.server = server, .session = session, .deadline_ms = &deadline_ms};
     sqlite3 *db = session_db(session);
     enum outcome outcome;
@@ -90,7 +93,8 @@ static enum combined insert_all(struct http_database *d, struct waiting_insert *
 {
     struct server *server = d->server;
     char error[HTTP_ERROR_MAX];
-    struct session *session = session_take_for_server(d, SESSION_WRITE, LEVEL_CURRENT, error);
+    enum session_kind kind = all->insert->is_of_stream ? SESSION_STREAM : SESSION_WRITE;
+    struct session *session = session_take_for_server(d, kind, LEVEL_CURRENT, error);
     enum combined result = COMBINED_ALONE;
     sqlite3 *db;
     bool good;
@@ -110,13 +114,13 @@ static enum combined insert_all(struct http_database *d, struct waiting_insert *
     }
     session_limit(session, server->options.statement_ms < STATEMENTS_MS ? server->options.statement_ms : STATEMENTS_MS);
     for (struct waiting_insert *w = all; good && w != NULL; w = w->next) {
-        good = insert_row(session, w->insert);
+        good = insert_row(session, w);
     }
     session_limit(session, 0);
     if (good) {
         result = commit(server, session);
     }
-    if (result == COMBINED_COMMITTED) {
+    if (result == COMBINED_COMMITTED && kind == SESSION_WRITE) {
         atomic_store(&d->last_insert_id, sqlite3_last_insert_rowid(db));
         atomic_store(&d->rows_affected, 1);
     }
@@ -128,6 +132,11 @@ static enum combined insert_all(struct http_database *d, struct waiting_insert *
 }
 
 /* ---- the waiters; all under the mutex ---- */
+
+static struct combining *combining_of(struct http_database *d, const struct insert *insert)
+{
+    return insert->is_of_stream ? &d->combining_of_streams : &d->combining;
+}
 
 static void leave_list(struct combining *c, const struct waiting_insert *w)
 {
@@ -186,7 +195,7 @@ static void lead(struct http_database *d, struct waiting_insert *leader)
     pthread_mutex_unlock(&mutex);
     leader->result = insert_all(d, leader);
     pthread_mutex_lock(&mutex);
-    pass_room_on(&d->combining);
+    pass_room_on(combining_of(d, leader->insert));
     for (struct waiting_insert *w = leader->next; w != NULL; w = w->next) {
         w->result = leader->result;
         w->state = DONE;
@@ -198,20 +207,24 @@ static void lead(struct http_database *d, struct waiting_insert *leader)
 enum combined combine_begin(struct http_database *d, struct insert *insert)
 {
     struct waiting_insert w = {.insert = insert, .state = WAITING, .result = COMBINED_ALONE};
+    struct combining *c = combining_of(d, insert);
 
     cond_init_monotonic(&w.changed);
     pthread_mutex_lock(&mutex);
-    insert->has_room = d->combining.running < RUNNING_MAX;
+    insert->has_room = c->running < RUNNING_MAX;
     if (insert->has_room) {
-        d->combining.running++;
+        c->running++;
     } else {
-        wait_in_list(&d->combining, &w);
+        wait_in_list(c, &w);
     }
     if (w.state == LEADING) {
         lead(d, &w);
     }
     pthread_mutex_unlock(&mutex);
     pthread_cond_destroy(&w.changed);
+    if (w.result == COMBINED_COMMITTED) {
+        insert->counts = w.counts;
+    }
     /* NOLINTNEXTLINE(clang-analyzer-core.StackAddressEscape): whoever ends the wait takes `w` off the list */
     return w.result;
 }
@@ -220,7 +233,7 @@ void combine_end(struct http_database *d, const struct insert *insert)
 {
     if (insert->has_room) {
         pthread_mutex_lock(&mutex);
-        pass_room_on(&d->combining);
+        pass_room_on(combining_of(d, insert));
         pthread_mutex_unlock(&mutex);
     }
 }

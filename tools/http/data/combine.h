@@ -12,7 +12,8 @@
  *
  * Invariants:
  * - A request is answered only after its transaction has committed.
- * - No request's error touches another: the transaction commits only if each statement has inserted exactly one row.
+ * - No request's error touches another: the transaction commits only if each statement has inserted exactly one row,
+ *   and has broken no deferred foreign key.
  *
  * Failure cases:
  * - A statement fails or is slow, the write lock is busy, or the commit aborts: all are alone.
@@ -22,13 +23,15 @@
 
 #include "tools/http/core/server.h"
 #include "tools/http/sql/body.h"
+#include "tools/http/sql/change_counts.h"
 
 enum combined { COMBINED_ALONE, COMBINED_COMMITTED, COMBINED_LOST };
 
 struct insert {
-    const struct item *item; /* one for which sql_inserts_one_row is true */
-    int64_t rowid;           /* set if it has committed */
-    bool has_room;           /* for combine_end */
+    const struct item *item;     /* one for which sql_inserts_one_row is true */
+    bool is_of_stream;           /* of libSQL's protocol. These have other sessions, and so combine among themselves */
+    struct change_counts counts; /* a stream's before the insert; and anybody's after it, if it has committed */
+    bool has_room;               /* for combine_end */
 };
 
 enum combined combine_begin(struct http_database *d, struct insert *insert);

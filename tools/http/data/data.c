@@ -1,7 +1,6 @@
 #include "tools/http/data/data.h"
 
 #include <microhttpd.h>
-#include <pthread.h>
 #include <string.h>
 #include <strings.h>
 
@@ -17,33 +16,12 @@
 #include "tools/http/util/keywords.h"
 #include "vfs/util/clock.h"
 
-#define TIMEOUT_MS 30000u
 #define LINEARIZABLE_TIMEOUT_MS 10000u
-#define LARGE_BODY ((size_t)1 << 20)
-#define BODY_BYTES_PER_OBJECT 32u
 
 /* What a route takes, besides rqlite's JSON. */
 enum { TAKES_TEXT = 1, TAKES_HQT = 2, TAKES_NOTHING = 4 };
 
 /* ---- the request ---- */
-
-/* Decodes a JSON body within the server's limits. Parsing can take over twenty times the size of the text, so large
- * bodies are parsed one at a time. */
-static unsigned decode_json(struct http_request *r, const char *text, struct body *body, char error[BODY_ERROR_MAX])
-{
-    static pthread_mutex_t large = PTHREAD_MUTEX_INITIALIZER;
-    const struct http_options *o = &r->server->options;
-    struct json_limits limits = {.depth = o->max_depth, .objects = o->max_body / BODY_BYTES_PER_OBJECT};
-    unsigned status;
-
-    if (r->body.size < LARGE_BODY) {
-        return body_from_json(body, text, r->body.size, limits, error);
-    }
-    pthread_mutex_lock(&large);
-    status = body_from_json(body, text, r->body.size, limits, error);
-    pthread_mutex_unlock(&large);
-    return status;
-}
 
 static bool is_plain_text(const struct http_request *r)
 {
@@ -57,6 +35,7 @@ static bool is_plain_text(const struct http_request *r)
 static bool decode(struct http_request *r, unsigned takes, struct body *body)
 {
     const char *q = param_text(r, "q"), *text = spool_bytes(&r->body);
+    const struct http_options *o = &r->server->options;
     char error[BODY_ERROR_MAX];
     unsigned status;
 
@@ -69,7 +48,7 @@ static bool decode(struct http_request *r, unsigned takes, struct body *body)
     } else if ((takes & TAKES_TEXT) != 0 && is_plain_text(r) && !((takes & TAKES_HQT) != 0 && body_is_object(text))) {
         status = body_from_sql(body, text, r->body.size, error);
     } else {
-        status = decode_json(r, text, body, error);
+        status = body_from_json(body, text, r->body.size, parsing_limits(o->max_depth, o->max_body), error);
     }
     if (status != 0) {
         reply_error(r, status, "%s", error);
@@ -160,7 +139,7 @@ static void reply_writes(struct http_request *r, struct write_job *job, bool is_
 /* Runs a request that may write in a session of its own, and replies. */
 static void write_alone(struct http_request *r, const struct body *body, bool shows_reads)
 {
-    _Atomic uint64_t deadline_ms = clock_ms() + param_ms(r, "timeout", TIMEOUT_MS);
+    _Atomic uint64_t deadline_ms = clock_ms() + param_ms(r, "timeout", PATIENCE_MS);
     struct session *session = session_take(r, SESSION_WRITE, LEVEL_CURRENT);
     struct shape shape = body->is_hqt ? (struct shape){0} : shape_of(r);
     struct output out = {.pretty = shape.pretty};
@@ -197,12 +176,11 @@ static void write_alone(struct http_request *r, const struct body *body, bool sh
     spool_free(&spool);
 }
 
-/* Decides whether the request is a one-row insert that can share a transaction. A deferred foreign key would be checked
- * for all requests together, and a time limit is one request's own. */
+/* Decides whether the request is a one-row insert that can share a transaction. A time limit is one request's own. */
 static bool may_combine(const struct http_request *r, const struct body *body)
 {
-    return body->n_items == 1 && !body->is_hqt && !r->server->options.foreign_keys && !param_flag(r, "timeout") &&
-           !param_flag(r, "db_timeout") && !param_flag(r, "raft_index") && sql_inserts_one_row(body->items[0].sql);
+    return body->n_items == 1 && !body->is_hqt && !param_flag(r, "timeout") && !param_flag(r, "db_timeout") &&
+           !param_flag(r, "raft_index") && sql_inserts_one_row(body->items[0].sql);
 }
 
 /* Answers a request that may write: in a transaction shared with other inserts if it can, and otherwise alone. */
@@ -220,7 +198,7 @@ static void answer_writes(struct http_request *r, const struct body *body, bool 
         struct output out = {.pretty = shape.pretty};
 
         results_begin(&out);
-        results_add_write(&out, shape, insert.rowid, 1, r->started_us);
+        results_add_write(&out, shape, insert.counts.last_rowid, 1, r->started_us);
         results_end(&out, (struct summary){.timed_since_us = shape.timings ? r->started_us : 0});
         results_reply(r, &out);
         output_free(&out);
@@ -231,7 +209,7 @@ static void answer_writes(struct http_request *r, const struct body *body, bool 
 /* Puts the request into its database's queue, and replies with its sequence number or with the refusal. */
 static void answer_queued(struct http_request *r, struct body *body)
 {
-    uint64_t timeout_ms = param_ms(r, "timeout", TIMEOUT_MS);
+    uint64_t timeout_ms = param_ms(r, "timeout", PATIENCE_MS);
     struct queue_options options = {.transaction = param_flag(r, "transaction"), .statement_ms = statement_ms(r)};
     struct queue_receipt receipt;
 

@@ -46,6 +46,11 @@ static uint64_t setting_of(const struct sql_pragma *pragma)
     return 0;
 }
 
+bool pragmas_is_setting(const struct sql_pragma *pragma)
+{
+    return setting_of(pragma) != 0;
+}
+
 /* Adds what one statement sets to the findings. */
 static void examine(const char *sql, bool server_has_keys, struct findings *f)
 {

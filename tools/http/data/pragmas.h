@@ -9,6 +9,9 @@
 #include "tools/http/core/request.h"
 #include "tools/http/sql/body.h"
 
+/* Does it set something for the connection, as opposed to asking or changing the database? */
+bool pragmas_is_setting(const struct sql_pragma *pragma);
+
 /* Call it before any statement runs. If the request is refused, it replies and returns false. */
 bool pragmas_check(struct http_request *r, const struct body *body);
 

@@ -52,32 +52,14 @@ static void set_error(struct writer *w, const char *text)
     snprintf(w->error, sizeof w->error, "%s", text);
 }
 
-/* Moves a full output to the spool. Returns false, with the cause in w->error, if the results cannot be stored. */
 static bool store_output(struct writer *w)
 {
-    struct output *out = w->job->out;
-
-    if (out->failed) {
-        set_error(w, "the server has no memory for the results");
-        return false;
-    }
-    if (output_full(out) && w->job->spool != NULL && !spool_add(w->job->spool, out->buffer, out->size)) {
-        snprintf(w->error, sizeof w->error, "cannot store the results: %s", strerror(w->job->spool->error));
-        return false;
-    }
-    if (output_full(out)) {
-        output_taken(out);
-    }
-    return true;
+    return results_store(w->job->out, w->job->spool, w->error);
 }
 
-/* Drops the results after `place`, also those that are in the spool already. */
 static void cut_output(struct writer *w, struct output_place place)
 {
-    if (w->job->spool != NULL && !output_holds(w->job->out, place)) {
-        spool_cut(w->job->spool, place.offset);
-    }
-    output_cut(w->job->out, place);
+    results_cut(w->job->out, w->job->spool, place);
 }
 
 static void next_item(struct writer *w)
@@ -374,17 +356,7 @@ static int step(struct writer *w, sqlite3_stmt *stmt, enum sql_kind kind, bool s
  * statement's own commit would have found this. */
 static bool breaks_deferred_key(const struct writer *w)
 {
-    int broken = 0, unused;
-
-    sqlite3_db_status(w->db, SQLITE_DBSTATUS_DEFERRED_FKS, &broken, &unused, 0);
-    return is_in_implicit_transaction(w) && broken != 0;
-}
-
-/* Decides whether the error is a constraint's conflict. After these errors SQLite has undone what the statement's ON
- * CONFLICT clause asks for. After others, it may not have undone anything. */
-static bool is_conflict(int rc)
-{
-    return (rc & 0xff) == SQLITE_CONSTRAINT && rc != SQLITE_CONSTRAINT_DATATYPE;
+    return is_in_implicit_transaction(w) && session_has_broken_key(w->session);
 }
 
 /* Notes that a statement has succeeded, and ends its item if it was the last one. */
@@ -590,16 +562,6 @@ static void advance(struct writer *w)
     }
 }
 
-/* Returns the busy timeout for the job. A wait for the write lock is cut into parts, between which the writer looks for
- * a leader. */
-static int lock_wait_ms(const struct write_job *job)
-{
-    uint64_t deadline = atomic_load(job->patience.deadline_ms), now = clock_ms();
-    uint64_t left = deadline > now ? deadline - now : 1;
-
-    return (int)(left < ELECTION_WAIT_MS ? left : ELECTION_WAIT_MS);
-}
-
 /* Runs the job's statements through the states of writer.h, until they are committed or have failed. */
 void writer_run(struct write_job *job)
 {
@@ -619,7 +581,7 @@ void writer_run(struct write_job *job)
     w.at.last_insert_id = earlier_id;
     w.at.rows_affected = atomic_load(&d->rows_affected);
     sqlite3_set_last_insert_rowid(w.db, earlier_id);
-    sqlite3_busy_timeout(w.db, lock_wait_ms(job));
+    sqlite3_busy_timeout(w.db, patience_lock_wait_ms(&job->patience));
     while (!w.done) {
         advance(&w);
     }

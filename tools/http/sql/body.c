@@ -1,7 +1,6 @@
 #include "tools/http/sql/body.h"
 
 #include <ctype.h>
-#include <inttypes.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -11,9 +10,6 @@
 #define SPACES " \t\r\n\f\v"
 #define EXAMPLE "[\"SELECT 1\"]"
 #define NUMBER_SHOWN_MAX 40
-#define BAD_REQUEST 400u
-#define TOO_LARGE 413u
-#define UNAVAILABLE 503u
 
 /* The tree is walked twice: first to check and measure it, and then to copy it. */
 struct decoder {
@@ -308,12 +304,6 @@ static bool decode(struct decoder *d, const struct json_value *root)
     return decode_rqlite(d, root);
 }
 
-static unsigned no_memory(char error[BODY_ERROR_MAX])
-{
-    snprintf(error, BODY_ERROR_MAX, "the server has no memory for this request: send fewer statements at a time");
-    return UNAVAILABLE;
-}
-
 /* Allocates one block for the items, the values and the bytes. */
 static bool allocate(struct body *b, size_t n_items, size_t n_values, size_t n_bytes)
 {
@@ -339,48 +329,31 @@ bool body_is_object(const char *text)
     return first_character(text) == '{';
 }
 
-/* Parses a JSON body, and copies its statements and their parameters into `b`. */
-unsigned body_from_json(
-    struct body *b, const char *text, size_t n, struct json_limits limits, char error[BODY_ERROR_MAX])
+/* Copies the statements and their parameters into the body at `out`. */
+static unsigned copy_body(const struct json_value *root, void *out, char error[BODY_ERROR_MAX])
 {
     struct body decoded = {0};
     struct decoder d = {.body = &decoded, .error = error};
-    struct json_value *root = NULL;
-    char problem[JSON_PROBLEM_MAX];
-    unsigned status = 0;
-
-    switch (json_input_parse(text, n, limits, &root, problem)) {
-    case JSON_GOOD:
-        break;
-    case JSON_INVALID:
-        snprintf(error, BODY_ERROR_MAX, "invalid JSON body: %s%s", problem,
-            isalpha((unsigned char)first_character(text)) ? ". Put SQL in an array, such as " EXAMPLE : "");
-        return BAD_REQUEST;
-    case JSON_TOO_DEEP:
-        snprintf(error, BODY_ERROR_MAX,
-            "invalid JSON body: it is nested more than %" PRIu64 " levels deep (see --http-max-depth)", limits.depth);
-        return BAD_REQUEST;
-    case JSON_TOO_MANY_OBJECTS:
-        snprintf(error, BODY_ERROR_MAX,
-            "the body has more than %" PRIu64 " JSON objects: split the request, or raise --http-max-body",
-            limits.objects);
-        return TOO_LARGE;
-    case JSON_NO_MEMORY:
-        return no_memory(error);
-    }
 
     /* The first walk checks and measures. The second copies, and so cannot fail. */
     if (!decode(&d, root)) {
-        status = BAD_REQUEST;
-    } else if (!allocate(&decoded, d.n_items, d.n_values, d.n_bytes)) {
-        status = no_memory(error);
-    } else {
-        d = (struct decoder){.body = &decoded, .copying = true, .error = error};
-        decode(&d, root);
-        *b = decoded;
+        return BODY_BAD_REQUEST;
     }
-    free(root);
-    return status;
+    if (!allocate(&decoded, d.n_items, d.n_values, d.n_bytes)) {
+        return parsing_no_memory(error);
+    }
+    d = (struct decoder){.body = &decoded, .copying = true, .error = error};
+    decode(&d, root);
+    *(struct body *)out = decoded;
+    return 0;
+}
+
+unsigned body_from_json(
+    struct body *b, const char *text, size_t n, struct json_limits limits, char error[BODY_ERROR_MAX])
+{
+    const char *advice = isalpha((unsigned char)first_character(text)) ? ". Put SQL in an array, such as " EXAMPLE : "";
+
+    return parsing_decode(text, n, limits, advice, copy_body, b, error);
 }
 
 /* Makes a body of one item from plain SQL text. */
@@ -395,10 +368,10 @@ unsigned body_from_sql(struct body *b, const char *sql, size_t n, char error[BOD
         snprintf(error, BODY_ERROR_MAX,
             "invalid request: line %zu, column %zu: the SQL is not UTF-8; convert it, or write the bytes as x'00ff'",
             place.line, place.column);
-        return BAD_REQUEST;
+        return BODY_BAD_REQUEST;
     }
     if (!allocate(&decoded, 1, 0, n)) {
-        return no_memory(error);
+        return parsing_no_memory(error);
     }
     memcpy(decoded.bytes, sql, n);
     decoded.bytes[n] = '\0';

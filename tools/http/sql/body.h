@@ -11,10 +11,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
-#include "tools/http/util/json_input.h"
+#include "tools/http/sql/parsing.h"
 #include "tools/http/util/keywords.h"
-
-#define BODY_ERROR_MAX 400
 
 enum value_type { VALUE_NULL, VALUE_INTEGER, VALUE_REAL, VALUE_TEXT, VALUE_BLOB };
 
@@ -24,7 +22,7 @@ struct value {
     uint32_t size; /* of a text or a blob */
     union {
         int64_t integer;
-        double real; /* finite */
+        double real; /* finite, unless the item is strict */
         const char *bytes;
     };
 };
@@ -35,6 +33,7 @@ struct item {
     size_t size;
     const struct value *values;
     size_t n_values;
+    bool is_strict; /* script.h; its positional values come first, and a name may have its prefix */
 };
 
 /* It owns everything that its items point to. */

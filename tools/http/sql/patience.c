@@ -19,6 +19,14 @@ static bool is_failure_of_member(int code)
            code == SQLITE_NOMEM || code == SQLITE_CORRUPT;
 }
 
+int patience_lock_wait_ms(const struct patience *p)
+{
+    uint64_t deadline = atomic_load(p->deadline_ms), now = clock_ms();
+    uint64_t left = deadline > now ? deadline - now : 1;
+
+    return (int)(left < ELECTION_WAIT_MS ? left : ELECTION_WAIT_MS);
+}
+
 /* Decides whether a write that was rolled back runs again, and pauses first if it does. */
 bool patience_retry(struct patience *p, int rc, char error[HTTP_ERROR_MAX])
 {

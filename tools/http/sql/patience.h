@@ -16,6 +16,7 @@
 
 #include "tools/http/sql/member.h"
 
+#define PATIENCE_MS 30000u /* unless the request says otherwise */
 #define OUTCOME_LOST "leadership lost while committing log"
 
 /* All zeros, except for the first four. */
@@ -27,6 +28,9 @@ struct patience {
 
     unsigned attempts;
 };
+
+/* Returns the busy timeout. A wait for the write lock is cut into parts, between which patience_retry looks for a leader. */
+int patience_lock_wait_ms(const struct patience *p);
 
 /* For a transaction that was rolled back after SQLite's extended code `rc`. Returns true, after a pause, if it should
  * run again. Otherwise it may replace the text in `error` by a better one. */

@@ -1,6 +1,8 @@
 #include "tools/http/sql/results.h"
 
 #include <microhttpd.h>
+#include <stdio.h>
+#include <string.h>
 
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
@@ -61,6 +63,31 @@ void results_add_error(struct output *o, const char *error)
     output_key(o, "error");
     output_string(o, error);
     output_close(o, '}');
+}
+
+bool results_store(struct output *o, struct spool *spool, char error[HTTP_ERROR_MAX])
+{
+    if (o->failed) {
+        snprintf(error, HTTP_ERROR_MAX, "the server has no memory for the results");
+        return false;
+    }
+    if (!output_full(o)) {
+        return true;
+    }
+    if (spool != NULL && !spool_add(spool, o->buffer, o->size)) {
+        snprintf(error, HTTP_ERROR_MAX, "cannot store the results: %s", strerror(spool->error));
+        return false;
+    }
+    output_taken(o);
+    return true;
+}
+
+void results_cut(struct output *o, struct spool *spool, struct output_place place)
+{
+    if (spool != NULL && !output_holds(o, place)) {
+        spool_cut(spool, place.offset);
+    }
+    output_cut(o, place);
 }
 
 void results_reply(struct http_request *r, struct output *o)

@@ -29,6 +29,13 @@ void results_put_time(struct output *o, uint64_t since_us);
 void results_add_write(
     struct output *o, struct shape shape, int64_t last_insert_id, int64_t rows_affected, uint64_t since_us);
 
+/* Moves a full output to the spool, or drops its bytes if that is NULL. Returns false, with the cause in `error`, if the
+ * results cannot be stored. */
+bool results_store(struct output *o, struct spool *spool, char error[HTTP_ERROR_MAX]);
+
+/* Drops the results after `place`, also those that are in the spool already. */
+void results_cut(struct output *o, struct spool *spool, struct output_place place);
+
 /* Answers with 200 and what is in the output, and frees that. */
 void results_reply(struct http_request *r, struct output *o);
 

@@ -2,6 +2,7 @@
 
 #include <limits.h>
 #include <stdio.h>
+#include <stdlib.h>
 #include <string.h>
 
 #include "tools/http/util/keywords.h"
@@ -89,6 +90,80 @@ static int bind_all(struct script *s, sqlite3_stmt *stmt, char error[HTTP_ERROR_
     return SQLITE_OK;
 }
 
+/* Finds the parameter for a value of a strict item, or returns 0. */
+static int parameter_of(sqlite3_stmt *stmt, const char *name, int after)
+{
+    for (int i = after + 1; i <= sqlite3_bind_parameter_count(stmt); i++) {
+        const char *parameter = sqlite3_bind_parameter_name(stmt, i);
+
+        if (parameter != NULL && (strcmp(name, parameter) == 0 || strcmp(name, parameter + 1) == 0)) {
+            return i;
+        }
+    }
+    return 0;
+}
+
+/* Binds a named value to its parameters, and notes them in `is_bound`. */
+static int bind_by_name(sqlite3_stmt *stmt, const struct value *v, bool *is_bound, char error[HTTP_ERROR_MAX])
+{
+    int index = parameter_of(stmt, v->name, 0), rc = SQLITE_OK;
+
+    if (index == 0) {
+        snprintf(error, HTTP_ERROR_MAX, "the statement has no parameter for the argument \"%.200s\"", v->name);
+        return SQLITE_RANGE;
+    }
+    for (; index != 0 && rc == SQLITE_OK; index = parameter_of(stmt, v->name, index)) {
+        rc = bind_value(stmt, index, v);
+        is_bound[index - 1] = true;
+    }
+    return rc;
+}
+
+/* Binds the named values of a strict item, after its `n_bound` positional ones. */
+static int bind_names(const struct item *item, sqlite3_stmt *stmt, int n_bound, char error[HTTP_ERROR_MAX])
+{
+    int wanted = sqlite3_bind_parameter_count(stmt), rc = SQLITE_OK;
+    bool *is_bound = calloc((size_t)wanted + 1, sizeof *is_bound);
+
+    if (is_bound == NULL) {
+        return SQLITE_NOMEM;
+    }
+    for (size_t i = (size_t)n_bound; i < item->n_values && rc == SQLITE_OK; i++) {
+        rc = bind_by_name(stmt, &item->values[i], is_bound, error);
+    }
+    for (int i = n_bound; i < wanted && rc == SQLITE_OK; i++) {
+        const char *name = sqlite3_bind_parameter_name(stmt, i + 1);
+
+        if (!is_bound[i]) {
+            snprintf(error, HTTP_ERROR_MAX, "parameter %d of the statement (%.200s) has no argument", i + 1,
+                name != NULL ? name : "?");
+            rc = SQLITE_RANGE;
+        }
+    }
+    free(is_bound);
+    return rc;
+}
+
+static int bind_strictly(const struct item *item, sqlite3_stmt *stmt, char error[HTTP_ERROR_MAX])
+{
+    int wanted = sqlite3_bind_parameter_count(stmt), n = 0, rc = SQLITE_OK;
+
+    for (; (size_t)n < item->n_values && item->values[n].name == NULL && rc == SQLITE_OK; n++) {
+        if (n == wanted) {
+            snprintf(error, HTTP_ERROR_MAX, "too many arguments: the statement has %d parameters", wanted);
+            return SQLITE_RANGE;
+        }
+        rc = bind_value(stmt, n + 1, &item->values[n]);
+    }
+    if (rc == SQLITE_OK && (n < wanted || (size_t)n < item->n_values)) {
+        rc = bind_names(item, stmt, n, error);
+    }
+    if (rc != SQLITE_OK && rc != SQLITE_RANGE) {
+        snprintf(error, HTTP_ERROR_MAX, "%s", sqlite3_errstr(rc));
+    }
+    return rc;
+}
+
 /* Prepares a statement, and tries again on a freshly read schema if that fails. SQLite reports some errors, such as
  * "index i already exists", without checking that its copy of the schema is current. Another session may have changed
  * the schema since this one was last used. */
@@ -96,15 +171,17 @@ static int prepare(struct session *session, const char *sql, int n, sqlite3_stmt
 {
     int rc = session_prepare(session, sql, n, stmt, tail);
 
-    if (rc == SQLITE_ERROR) {
-        sqlite3_exec(session_db(session), SQL_LOAD_SCHEMA, NULL, NULL, NULL);
-        rc = session_prepare(session, sql, n, stmt, tail);
+    if (rc != SQLITE_ERROR) {
+        return rc;
     }
-    return rc;
+
+    /* Without a current schema, "no such table" could be wrong. */
+    rc = sqlite3_exec(session_db(session), SQL_LOAD_SCHEMA, NULL, NULL, NULL);
+    return (rc & 0xff) == SQLITE_BUSY ? rc : session_prepare(session, sql, n, stmt, tail);
 }
 
-/* Gives the script's next statement with its parameters bound, reusing a prepared one if the session has it. */
-int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, char error[HTTP_ERROR_MAX])
+/* Gives the script's next statement, reusing a prepared one if the session has it. */
+int script_prepare(struct script *s, struct session *session, sqlite3_stmt **stmt, char error[HTTP_ERROR_MAX])
 {
     size_t left = s->item->size - (size_t)(s->sql - s->item->sql);
     const char *tail = s->sql + left;
@@ -125,7 +202,17 @@ int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, 
         return rc != SQLITE_OK ? rc : SQLITE_ERROR;
     }
     s->sql = sql_skip_blanks(tail);
-    rc = bind_all(s, *stmt, error);
+    return SQLITE_OK;
+}
+
+int script_next(struct script *s, struct session *session, sqlite3_stmt **stmt, char error[HTTP_ERROR_MAX])
+{
+    int rc = script_prepare(s, session, stmt, error);
+
+    if (rc != SQLITE_OK) {
+        return rc;
+    }
+    rc = s->item->is_strict ? bind_strictly(s->item, *stmt, error) : bind_all(s, *stmt, error);
     if (rc != SQLITE_OK) {
         sqlite3_finalize(*stmt);
         *stmt = NULL;

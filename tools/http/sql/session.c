@@ -33,6 +33,8 @@ struct session {
     enum level level;
     uint64_t freshness_ms;
     bool shows_log; /* PRAGMA dust_admin is on. That gives a client's SQL no more, because the functions are removed */
+    bool is_read_only; /* by session_set_read_only */
+    struct change_counter counter;
     struct sandbox sandbox;
     struct watch watch;
     char error[HTTP_ERROR_MAX];
@@ -63,6 +65,19 @@ static int run_own(struct session *s, const char *sql)
     return rc;
 }
 
+static bool may_write(enum session_kind kind)
+{
+    return kind == SESSION_WRITE || kind == SESSION_STREAM;
+}
+
+static const char *transactions_of(enum session_kind kind)
+{
+    if (kind == SESSION_STREAM) {
+        return "auto";
+    }
+    return kind == SESSION_WRITE ? "immediate" : "deferred";
+}
+
 /* Sets a new connection up for its kind of session. Whatever options the member keeps, a client's reads are never
  * speculative. */
 static int configure(struct session *s)
@@ -80,7 +95,7 @@ static int configure(struct session *s)
     snprintf(sql, sizeof sql,
         "PRAGMA dust_consistency = stale; PRAGMA dust_speculative_reads = 0; PRAGMA dust_transactions = %s;"
         "PRAGMA foreign_keys = %d; SELECT dust_id()",
-        s->kind == SESSION_WRITE ? "immediate" : "deferred", o->foreign_keys);
+        transactions_of(s->kind), o->foreign_keys || s->kind == SESSION_STREAM);
     s->level = LEVEL_STALE;
     s->shows_log = true;
     rc = run_own(s, sql);
@@ -92,7 +107,7 @@ static int configure(struct session *s)
     }
     rc = functions_remove_usage_variants(s->db);
     if (rc == SQLITE_OK) {
-        rc = functions_remove_refused(s->db, s->kind == SESSION_WRITE);
+        rc = functions_remove_refused(s->db, may_write(s->kind));
     }
     if (rc != SQLITE_OK || s->kind == SESSION_OWN) {
         return rc;
@@ -100,11 +115,14 @@ static int configure(struct session *s)
 
     /* An authorizer would not do, because SQLite does not ask it about the columns of a USING. */
     rc = sqlite3_create_module(s->db, "dust_starts", NULL, NULL);
+    if (rc == SQLITE_OK && s->kind == SESSION_STREAM) {
+        rc = change_counter_install(&s->counter, s->db);
+    }
     if (rc != SQLITE_OK) {
         return rc;
     }
     rc = run_own(s, "PRAGMA writable_schema = RESET");
-    return rc == SQLITE_OK ? sandbox_enter(&s->sandbox, s->db, s->kind == SESSION_WRITE) : rc;
+    return rc == SQLITE_OK ? sandbox_enter(&s->sandbox, s->db, may_write(s->kind)) : rc;
 }
 
 static void close_session(struct session *s)
@@ -167,6 +185,7 @@ static struct session *open_session(struct sessions *all, enum session_kind kind
         return NULL;
     }
     s->watch.db = s->db;
+    s->counter.db = s->db;
     return s;
 }
 
@@ -235,7 +254,7 @@ static struct session *take(
 
 static bool runs_clients_sql(enum session_kind kind)
 {
-    return kind == SESSION_READ || kind == SESSION_WRITE;
+    return kind == SESSION_READ || may_write(kind);
 }
 
 /* Sets whether a client's SQL can read the recorded SQL. Returns the session, or gives it back and returns NULL. */
@@ -265,19 +284,34 @@ struct session *session_take(struct http_request *r, enum session_kind kind, enu
     return session_take_of(r, r->served, kind, level);
 }
 
+static struct session *take_for_request(struct http_request *r, struct http_database *d, enum session_kind kind,
+    enum level level, char error[HTTP_ERROR_MAX])
+{
+    bool shows_log = runs_clients_sql(kind) && access_may_read_log(r);
+    struct session *s = show_log(take(d, kind, level, error), shows_log, error);
+
+    if (s != NULL) {
+        session_watch_client(s, r->socket);
+    }
+    return s;
+}
+
 struct session *session_take_of(
     struct http_request *r, struct http_database *d, enum session_kind kind, enum level level)
 {
     char error[HTTP_ERROR_MAX];
-    bool shows_log = runs_clients_sql(kind) && access_may_read_log(r);
-    struct session *s = show_log(take(d, kind, level, error), shows_log, error);
+    struct session *s = take_for_request(r, d, kind, level, error);
 
     if (s == NULL) {
         reply_error(r, SERVICE_UNAVAILABLE, "%s", error);
-    } else {
-        s->watch.socket = r->socket;
     }
     return s;
+}
+
+struct session *session_try_take(
+    struct http_request *r, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX])
+{
+    return take_for_request(r, r->served, kind, level, error);
 }
 
 /* Rolls back what the request has left open, and returns the session to its pool. */
@@ -292,6 +326,7 @@ void session_give(struct session *s)
     all = s->all;
     kind = s->kind;
     watch_end(all->watchdog, &s->watch);
+    session_set_read_only(s, false);
 
     /* Close a connection that has been changed or cannot be rolled back, so that the next request finds nothing of this
      * one. */
@@ -309,6 +344,29 @@ void session_discard(struct session *s)
     s->sandbox.changed = true;
 }
 
+bool session_is_changed(const struct session *s)
+{
+    return s->sandbox.changed;
+}
+
+void session_watch_client(struct session *s, int socket)
+{
+    s->watch.socket = socket;
+}
+
+bool session_has_broken_key(const struct session *s)
+{
+    int broken = 0, unused;
+
+    sqlite3_db_status(s->db, SQLITE_DBSTATUS_DEFERRED_FKS, &broken, &unused, 0);
+    return broken != 0;
+}
+
+struct change_counter *session_counter(struct session *s)
+{
+    return &s->counter;
+}
+
 sqlite3 *session_db(const struct session *s)
 {
     return s->db;
@@ -319,10 +377,10 @@ struct http_database *session_served(const struct session *s)
     return s->all->served;
 }
 
-/* Applies one of dust's PRAGMAs. If that fails, the session is closed when it is given back. */
+/* Applies a PRAGMA that only sets a value. If that fails, the session is closed when it is given back. */
 static void set_or_discard(struct session *s, const char *pragma)
 {
-    /* dust acts when the PRAGMA is compiled. Running it could only fail, by an interruption meant for another
+    /* It acts when it is compiled. Running it could only fail, by an interruption meant for another
      * statement. */
     sqlite3_stmt *stmt = NULL;
 
@@ -350,6 +408,14 @@ void session_set_level(struct session *s, enum level level, uint64_t freshness_m
             freshness_ms < FRESHNESS_MAX_MS ? (unsigned)freshness_ms : FRESHNESS_MAX_MS);
         set_or_discard(s, sql);
         s->freshness_ms = freshness_ms;
+    }
+}
+
+void session_set_read_only(struct session *s, bool is_read_only)
+{
+    if (s->kind == SESSION_STREAM && s->is_read_only != is_read_only) {
+        set_or_discard(s, is_read_only ? "PRAGMA query_only = 1" : "PRAGMA query_only = 0");
+        s->is_read_only = is_read_only;
     }
 }
 
@@ -419,7 +485,7 @@ const char *session_error(struct session *s)
 
     snprintf(s->error, sizeof s->error, "%s", sqlite3_errmsg(s->db));
     if (refusal == NULL && code == SQLITE_ERROR) {
-        refusal = function_refusal_behind(s->error, s->kind == SESSION_WRITE);
+        refusal = function_refusal_behind(s->error, may_write(s->kind));
     }
     if (code == SQLITE_ERROR && has_prefix_any_case(s->error, "dust_log.statements ")) {
         snprintf(

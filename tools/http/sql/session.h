@@ -1,4 +1,4 @@
-/* session - a SQLite connection to one database, lent to one request at a time.
+/* session - a SQLite connection to one database, lent to one request at a time, or to a stream of libSQL's protocol.
  *
  *   idle ──session_take──▶ in use ──session_give──▶ idle, or closed if the request has left anything in it
  *
@@ -22,6 +22,7 @@
 #include <sqlite3.h>
 
 #include "tools/http/core/request.h"
+#include "tools/http/sql/change_counts.h"
 #include "tools/http/util/watchdog.h"
 
 #define SESSIONS_MAX 256u
@@ -30,10 +31,11 @@
 #define SESSION_PARSE_SCHEMA "PRAGMA writable_schema = RESET; SELECT 1 FROM sqlite_master LIMIT 0"
 
 enum session_kind {
-    SESSION_READ,  /* for a client's SQL; it cannot write, not even to a temporary table */
-    SESSION_WRITE, /* for a client's SQL; a plain BEGIN takes the write lock before it reads */
-    SESSION_OWN,   /* for the server's own SQL only: it has no sandbox, and must be given back as it was taken */
-    SESSION_ADMIN, /* likewise, but it alone can administer the cluster, so it must not be used on any table */
+    SESSION_READ,   /* for a client's SQL; it cannot write, not even to a temporary table */
+    SESSION_WRITE,  /* for a client's SQL; a plain BEGIN takes the write lock before it reads */
+    SESSION_STREAM, /* for a stream's SQL; foreign keys are on, and a plain BEGIN is dust's `auto` */
+    SESSION_OWN,    /* for the server's own SQL only: it has no sandbox, and must be given back as it was taken */
+    SESSION_ADMIN,  /* likewise, but it alone can administer the cluster, so it must not be used on any table */
     SESSION_KINDS
 };
 
@@ -49,6 +51,10 @@ struct session *session_take(struct http_request *r, enum session_kind kind, enu
 struct session *session_take_of(
     struct http_request *r, struct http_database *d, enum session_kind kind, enum level level);
 
+/* The same as session_take, but it returns the reason in `error` instead of replying. */
+struct session *session_try_take(
+    struct http_request *r, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
+
 /* The same without a request, so no client is watched. Returns NULL with the reason in `error`. */
 struct session *session_take_for_server(
     struct http_database *d, enum session_kind kind, enum level level, char error[HTTP_ERROR_MAX]);
@@ -58,6 +64,21 @@ void session_give(struct session *s);
 
 /* Have session_give close it, because the caller has changed a setting of the connection. */
 void session_discard(struct session *s);
+
+/* Has it been discarded, or has the client's SQL changed a setting or touched a temporary object? */
+bool session_is_changed(const struct session *s);
+
+/* For a session that is kept from one request to the next: the socket of the present one, or -1. */
+void session_watch_client(struct session *s, int socket);
+
+/* For a SESSION_STREAM: lets it write, or not, until it is given back. */
+void session_set_read_only(struct session *s, bool is_read_only);
+
+/* Would a commit fail now because of a deferred foreign key? */
+bool session_has_broken_key(const struct session *s);
+
+/* It replaces changes() and total_changes() only in a SESSION_STREAM. */
+struct change_counter *session_counter(struct session *s);
 
 sqlite3 *session_db(const struct session *s);
 struct http_database *session_served(const struct session *s);

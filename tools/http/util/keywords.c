@@ -124,6 +124,14 @@ enum sql_kind sql_kind(const char *sql)
     return is(t, "VACUUM") ? SQL_ALONE : SQL_READ;
 }
 
+bool sql_begins_with(const char *sql, const char *const *words)
+{
+    for (struct token t = token_from(sql_skip_blanks(sql)); *words != NULL && is(t, *words); t = next(t)) {
+        words++;
+    }
+    return *words == NULL;
+}
+
 const char *sql_next_statement(const char *sql)
 {
     struct token t = token_from(sql);

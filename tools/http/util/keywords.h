@@ -26,6 +26,10 @@ const char *sql_next_statement(const char *sql);
 /* The kind of the first statement. */
 enum sql_kind sql_kind(const char *sql);
 
+/* Does the first statement begin with these words? Each may be several, with spaces between them, of which any will do. */
+#define SQL_BEGINS_WITH(sql, ...) sql_begins_with(sql, (const char *const[]){__VA_ARGS__, NULL})
+bool sql_begins_with(const char *sql, const char *const *words);
+
 /* Are all its statements of this kind, which is SQL_READ or SQL_ROWS? */
 bool sql_is_all(const char *sql, enum sql_kind kind);
 

@@ -181,6 +181,16 @@ void output_string(struct output *o, const char *text)
     } while (done < size);
 }
 
+void output_error(struct output *o, const char *code, const char *message)
+{
+    output_open(o, '{');
+    output_key(o, "message");
+    output_string(o, message);
+    output_key(o, "code");
+    output_string(o, code);
+    output_close(o, '}');
+}
+
 size_t output_base64_part(struct output *o, const unsigned char *bytes, size_t size, size_t done)
 {
     return put_part(o, bytes, size, done, size - done > PART ? PART : size - done, false);

@@ -59,6 +59,9 @@ void output_real(struct output *o, double value);
 /* Bytes that are not UTF-8 become U+FFFD. */
 void output_string(struct output *o, const char *text);
 
+/* {"message": ..., "code": ...} */
+void output_error(struct output *o, const char *code, const char *message);
+
 /* Each of these writes a part of a long value, from `done` on, and returns the new `done`. Call it at least once, and
  * until it returns `size`. */
 size_t output_string_part(struct output *o, const unsigned char *bytes, size_t size, size_t done);

@@ -9,6 +9,7 @@
 
 #include "tools/common/unnamed_file.h"
 #include "vfs/util/array.h"
+#include "vfs/util/disk_room.h"
 #include "vfs/util/fd.h"
 
 #define FIRST_ROOM ((size_t)1024)
@@ -89,6 +90,13 @@ bool spool_add(struct spool *s, const void *data, size_t n)
     }
     s->size += n;
     return true;
+}
+
+bool spool_crowds_disk(const struct spool *s)
+{
+    struct statvfs disk;
+
+    return s->fd >= 0 && fstatvfs(s->fd, &disk) == 0 && disk_room_bytes(&disk) < s->size;
 }
 
 void spool_cut(struct spool *s, uint64_t size)

@@ -29,6 +29,9 @@ void spool_free(struct spool *s);
 /* Returns false if this or an earlier call has failed. */
 bool spool_add(struct spool *s, const void *data, size_t n);
 
+/* Has its file taken more than half of the disk's free space? */
+bool spool_crowds_disk(const struct spool *s);
+
 /* Drops the bytes beyond the first `size`. */
 void spool_cut(struct spool *s, uint64_t size);
 
