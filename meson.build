@@ -95,7 +95,7 @@ subdir('tools')
 if static
   dusthttp = not http_found ? [] : static_library('dusthttp', http_sources,
     include_directories: root,
-    dependencies: [http_dependencies, sqlite3_headers, threads],
+    dependencies: [http_dependencies, libsodium, sqlite3_headers, threads],
     gnu_symbol_visibility: 'hidden',
     pic: true,
   )
@@ -197,7 +197,7 @@ if http_found
     link_with: [dustchanges, dustdoctor, dustcommon, layers], # the last for the names and labels of databases
     # Debian requires a soname in its library folder.
     link_args: ['-Wl,-soname,libdust-http.so', '-Wl,--exclude-libs,ALL'],
-    dependencies: [http_dependencies, sqlite3_headers, threads, cc.find_library('m')],
+    dependencies: [http_dependencies, libsodium, sqlite3_headers, threads, cc.find_library('m')],
     gnu_symbol_visibility: 'hidden',
     install: true,
   )

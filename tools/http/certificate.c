@@ -8,12 +8,16 @@
 #include <sys/stat.h>
 #include <time.h>
 
+#include "tools/common/json.h"
 #include "tools/doctor/certificate_note.h"
 #include "tools/http/core/textfile.h"
 #include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define CHAIN_MAX 16u
+#define DIGEST_SIZE 32
+#define PIN_PREFIX "sha256//"
+#define PIN_SIZE (sizeof PIN_PREFIX + JSON_BASE64_SIZE(DIGEST_SIZE))
 
 struct pair {
     struct pair *older;
@@ -22,6 +26,7 @@ struct pair {
     unsigned length;
     gnutls_privkey_t key;
     int64_t end_s;
+    char pin[PIN_SIZE];
 };
 
 /* File metadata for detecting a change to the certificate or the key. It is zero for a missing file or a pipe. */
@@ -76,6 +81,18 @@ static int take_chain(struct pair *p, gnutls_certificate_credentials_t credentia
     return rv;
 }
 
+static int make_pin(struct pair *p)
+{
+    uint8_t digest[DIGEST_SIZE];
+    size_t size = sizeof digest;
+    int rv = gnutls_pubkey_get_key_id(p->chain[0].pubkey, GNUTLS_KEYID_USE_SHA256, digest, &size);
+
+    if (rv >= 0) {
+        *json_base64(stpcpy(p->pin, PIN_PREFIX), digest, sizeof digest) = '\0';
+    }
+    return rv;
+}
+
 /* Parses the chain and the private key into the pair. The credentials put the chain in order, and check that the key
  * belongs to it. Returns GnuTLS's code. */
 static int parse(struct pair *p, char *key_pem)
@@ -91,6 +108,9 @@ static int parse(struct pair *p, char *key_pem)
     rv = gnutls_certificate_set_x509_key_mem(credentials, &cert, &key, GNUTLS_X509_FMT_PEM);
     if (rv >= 0) {
         rv = take_chain(p, credentials);
+    }
+    if (rv >= 0) {
+        rv = make_pin(p);
     }
     if (rv >= 0) {
         rv = gnutls_privkey_init(&p->key);
@@ -187,6 +207,13 @@ bool certificate_load(const struct server *s, char error[HTTP_ERROR_MAX])
         atomic_store(&current, p);
     }
     return true;
+}
+
+const char *certificate_pin(void)
+{
+    const struct pair *p = atomic_load(&current);
+
+    return p != NULL ? p->pin : "";
 }
 
 /* ---- renewal ---- */

@@ -21,6 +21,9 @@
 /* Reads --http-cert and --http-key. Returns false, with the cause and the remedy in `error`, if it cannot. */
 bool certificate_load(const struct server *s, char error[HTTP_ERROR_MAX]);
 
+/* The hash of the present public key, as libcurl takes it, or "" without a certificate. It lasts until the server stops. */
+const char *certificate_pin(void);
+
 /* These two do nothing without a certificate. Call the second about once a second. */
 void certificate_reload(const struct server *s);
 void certificate_watch(const struct server *s);

@@ -24,6 +24,8 @@ http_sources = files(
   'cluster/cluster.c', 'cluster/cluster_change.c', 'cluster/cluster_view.c', 'cluster/metrics.c', 'cluster/status.c',
   'cluster/view_findings.c',
   'databases/databases.c', 'databases/lookup.c', 'databases/database_pool.c',
+  'libsql/answer.c', 'libsql/baton.c', 'libsql/dialect.c', 'libsql/execution.c', 'libsql/failure.c', 'libsql/held.c',
+  'libsql/libsql.c', 'libsql/pipeline.c', 'libsql/relay.c', 'libsql/runner.c', 'libsql/stream.c',
   'changes/changes.c', 'changes/event_stream.c',
   'console/console.c',
   'certificate.c', 'exchange.c', 'listener.c', 'module.c', 'routes.c',

@@ -12,6 +12,7 @@
 #include "tools/http/core/users.h"
 #include "tools/http/data/queue.h"
 #include "tools/http/databases/database_pool.h"
+#include "tools/http/libsql/libsql.h"
 #include "tools/http/listener.h"
 #include "tools/http/sql/session.h"
 #include "tools/http/util/endpoint.h"
@@ -47,6 +48,7 @@ static void stop(struct server *s)
 
     /* This joins the connections' threads, so nothing uses what is freed below. */
     listener_stop(s->listener);
+    libsql_free(s->libsql);
     database_pool_free(s->database_pool);
     queue_free(s->first.queue);
     sessions_free(s->first.sessions);
@@ -175,7 +177,9 @@ static bool attach(struct server *s, const char *path, char error[HTTP_ERROR_MAX
     session_give(session);
     s->database_pool = database_pool_new(s); /* the listener has raised the limit on descriptors by now */
     s->first.queue = s->database_pool != NULL ? queue_new(&s->first) : NULL;
-    if (s->first.queue == NULL) {
+    s->libsql = libsql_new(s);
+    atomic_store(&s->key_pin, certificate_pin());
+    if (s->first.queue == NULL || s->libsql == NULL) {
         snprintf(error, HTTP_ERROR_MAX, "cannot start the HTTP server: memory or threads have run out");
         return false;
     }
@@ -191,6 +195,8 @@ static void tick(struct server *s)
 {
     cluster_announce(s);
     certificate_watch(s);
+    atomic_store(&s->key_pin, certificate_pin());
+    libsql_tick(s->libsql);
     database_pool_close_idle(s->database_pool);
 }
 
@@ -205,6 +211,7 @@ static void reload(struct server *s)
         server_log(s, "error: keeping the old users: %s", error);
     }
     certificate_reload(s);
+    atomic_store(&s->key_pin, certificate_pin());
 }
 
 __attribute__((visibility("default")))

@@ -20,6 +20,7 @@
 #include "tools/http/data/data.h"
 #include "tools/http/databases/database_pool.h"
 #include "tools/http/databases/databases.h"
+#include "tools/http/libsql/libsql.h"
 
 enum { GET = 1, POST = 2, DELETE = 4, HEAD = 8, PUT = 16, OPTIONS = 32 };
 
@@ -33,6 +34,7 @@ enum {
     MANAGES = 64,  /* a name must come before the path, and the handler looks for that database itself */
     OPEN =
         128, /* without a users file, any local user gets an answer, but one that holds no data. --probe has it too */
+    LIBSQL = 256, /* it is a part of libSQL's protocol */
     DATA = NAMED | TABLES
 };
 
@@ -70,6 +72,15 @@ static const struct route routes[] = {
     {"/db/query", GET | POST, MAY_QUERY, DATA | PREFIX | REDIRECTS, data_query},
     {"/db/request", POST, MAY_QUERY | MAY_EXECUTE, DATA | PREFIX | REDIRECTS, data_request},
     {"/db/sql", GET | POST, MAY_QUERY, DATA | PREFIX, data_sql},
+
+    {ROUTE_PIPELINE_2, POST, MAY_QUERY, DATA | LIBSQL, libsql_pipeline_2},
+    {ROUTE_PIPELINE_3, POST, MAY_QUERY, DATA | LIBSQL, libsql_pipeline_3},
+    {ROUTE_CURSOR, POST, MAY_QUERY, DATA | LIBSQL, libsql_cursor},
+    {"/v2", GET, MAY_QUERY, NAMED | LIBSQL, libsql_version},
+    {"/v3", GET, MAY_QUERY, NAMED | LIBSQL, libsql_version},
+    {"/v3-protobuf", GET, MAY_QUERY, NAMED | LIBSQL, libsql_protobuf},
+    {"/v3-protobuf/pipeline", POST, MAY_QUERY, NAMED | LIBSQL, libsql_protobuf},
+    {"/v3-protobuf/cursor", POST, MAY_QUERY, NAMED | LIBSQL, libsql_protobuf},
 
     {"/db/backup", GET, MAY_BACKUP, DATA | PREFIX | REDIRECTS, backup_get},
     {"/db/load", POST, MAY_LOAD, DATA | PREFIX | REDIRECTS | LOADS, load_post},
@@ -121,6 +132,9 @@ static const struct route *find_named(const struct http_request *r, size_t *name
 
         if ((route->flags & (NAMED | MANAGES)) != 0 && size > n + 1 && strcmp(r->path + size - n, route->path) == 0) {
             *name_size = size - n - 1;
+
+            /* One of libSQL's clients needs a slash at the end of its URL, and others add their own after it. */
+            *name_size -= (route->flags & LIBSQL) != 0 && r->path[*name_size] == '/';
             return route;
         }
     }
@@ -137,6 +151,9 @@ static const struct route *find(const struct http_request *r)
 
         if (server_is_probe(r->server) && (route->flags & OPEN) == 0) {
             continue;
+        }
+        if ((route->flags & LIBSQL) != 0 && path[0] == '/' && strcmp(path + 1, route->path) == 0) {
+            return route; /* a doubled slash, as in find_named */
         }
         if (strncmp(path, route->path, n) == 0 && (path[n] == '\0' || (route->flags & PREFIX) != 0)) {
             return (route->flags & MANAGES) == 0 ? route : NULL;
@@ -184,8 +201,8 @@ static void admit_database(const struct route *route, struct http_request *r, si
     } else if ((route->flags & TABLES) != 0 && http_database_is_directory(&r->server->first)) {
         reply_error(r, MHD_HTTP_NOT_FOUND,
             "this member serves a directory, so the URL must name a database: /NAME%s. GET /databases lists them, and "
-            "PUT /NAME/db creates one",
-            route->path);
+            "PUT /NAME/db creates one%s",
+            route->path, r->is_for_libsql ? ". The client's URL must end with a slash" : "");
     }
 }
 
@@ -224,6 +241,13 @@ static void admit_to_probe(const struct route *route, struct http_request *r)
     }
 }
 
+static bool asks_for_websocket(const struct http_request *r)
+{
+    const char *upgrade = request_header(r, MHD_HTTP_HEADER_UPGRADE);
+
+    return upgrade != NULL && strcasecmp(upgrade, "websocket") == 0;
+}
+
 /* Finds a request's route, and makes the checks that come before its body: readiness, origin, parameters and
  * permissions. */
 const struct route *routes_admit(struct http_request *r)
@@ -231,6 +255,8 @@ const struct route *routes_admit(struct http_request *r)
     size_t name_size = 0;
     const struct route *named = find_named(r, &name_size), *route = named != NULL ? named : find(r);
     bool early = route != NULL && named == NULL && (route->flags & EARLY) != 0;
+
+    r->is_for_libsql = route != NULL && (route->flags & LIBSQL) != 0;
 
     /* /ping shows that the process is alive, so it is answered while the member is still starting. */
     if (route != NULL && route->handler == ping && !atomic_load(&r->server->attached)) {
@@ -243,6 +269,10 @@ const struct route *routes_admit(struct http_request *r)
     }
     if (server_is_probe(r->server)) {
         admit_to_probe(route, r);
+        return route;
+    }
+    if (asks_for_websocket(r)) {
+        libsql_websocket(r);
         return route;
     }
     access_log_in(r);

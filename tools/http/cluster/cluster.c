@@ -1,7 +1,6 @@
 /* /nodes, GET /leader and /readyz, and the members' URLs. */
 #include "tools/http/cluster/cluster.h"
 
-#include <ctype.h>
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
@@ -11,6 +10,7 @@
 #include "tools/http/core/params.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/session.h"
+#include "tools/http/util/endpoint.h"
 #include "vfs/util/clock.h"
 
 #define STARTUP_S 5       /* for so long after the server's start, URLs may still be on their way */
@@ -131,13 +131,8 @@ static void put_seconds(json_object *object, const char *key, int64_t ms)
 static void put_url(json_object *node, const char *url, const char *database)
 {
     char text[SERVER_URL_MAX + 3 * DATABASE_NAME_MAX + 2];
-    int n = snprintf(text, sizeof text, "%.*s%s", SERVER_URL_MAX, url, *database != '\0' ? "/" : "");
 
-    for (const unsigned char *p = (const unsigned char *)database; *p != '\0'; p++) {
-        bool plain = *p < 0x80 && (isalnum(*p) || strchr("/-._~", *p) != NULL);
-
-        n += snprintf(text + n, sizeof text - (size_t)n, plain ? "%c" : "%%%02X", *p);
-    }
+    endpoint_of_database(url, database, text, sizeof text);
     put_text(node, "api_addr", text);
 }
 

@@ -13,6 +13,10 @@ struct data_state {
     /* By clock_ms(): when a request last found a leader, and when one last gave up for lack of one. */
     _Atomic uint64_t leader_seen_ms, leader_missed_ms;
 
+    /* By clock_ms(): until when `has_several` holds (lookup.h). */
+    _Atomic uint64_t counted_until_ms;
+    atomic_bool has_several;
+
     /* A bit for each setting that has been logged as doing nothing (pragmas.c). */
     _Atomic uint64_t logged_settings;
 };

@@ -36,6 +36,8 @@ struct server {
     struct watchdog *watchdog;
     struct http_database first;
     struct database_pool *database_pool; /* the other databases */
+    struct libsql *libsql;
+    _Atomic(const char *) key_pin; /* certificate.h; it changes with the certificate */
     struct listener *listener;
 };
 

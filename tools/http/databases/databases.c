@@ -219,4 +219,5 @@ void databases_change(struct http_request *r)
     } else if (access_check_database(r, found.path) && access_check_directory(r, found.path)) {
         drop(r, found.id);
     }
+    atomic_store(&r->server->data.counted_until_ms, 0); /* lookup_has_several */
 }

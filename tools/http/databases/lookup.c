@@ -5,7 +5,10 @@
 #include "tools/common/statement.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/member.h"
+#include "vfs/util/clock.h"
 #include "vfs/util/sync_names.h"
+
+#define COUNT_LASTS_MS 100U
 
 /* Looks up the request's database by name in this member's own list, which may be behind the leader's. */
 bool lookup_here(struct http_request *r, struct found *out)
@@ -68,8 +71,35 @@ bool lookup_confirmed(struct http_request *r, struct found *out)
     return catch_up(r) && lookup_here(r, out);
 }
 
+bool lookup_has_several(struct server *server)
+{
+    struct data_state *data = &server->data;
+    char error[HTTP_ERROR_MAX];
+    sqlite3_stmt *stmt = NULL;
+    struct session *s;
+    int rc = SQLITE_ERROR;
+
+    if (clock_ms() < atomic_load(&data->counted_until_ms)) {
+        return atomic_load(&data->has_several);
+    }
+    s = session_take_for_server(&server->first, SESSION_OWN, LEVEL_STALE, error);
+    if (s != NULL) {
+        rc = statement_start(session_db(s), "SELECT name FROM temp.dust_databases WHERE id != 0", NULL, &stmt);
+    }
+    while (rc == SQLITE_ROW && is_file_store(column_text(stmt, 0))) {
+        rc = sqlite3_step(stmt);
+    }
+    if (rc == SQLITE_ROW || rc == SQLITE_DONE) {
+        atomic_store(&data->has_several, rc == SQLITE_ROW);
+        atomic_store(&data->counted_until_ms, clock_ms() + COUNT_LASTS_MS);
+    }
+    sqlite3_finalize(stmt);
+    session_give(s);
+    return atomic_load(&data->has_several);
+}
+
 void lookup_reply_unknown(struct http_request *r)
 {
-    reply_error(
-        r, 404, "there is no database \"%s\". GET /databases lists them, and PUT /NAME/db creates one", r->database);
+    reply_error(r, 404, "there is no database \"%s\". GET /databases lists them, and PUT /NAME/db creates one%s",
+        r->database, r->is_for_libsql ? ". The client's URL must end with a slash" : "");
 }

@@ -18,6 +18,9 @@ bool lookup_here(struct http_request *r, struct found *out);
 /* After this member has applied everything that was acknowledged anywhere. That needs a leader. */
 bool lookup_confirmed(struct http_request *r, struct found *out);
 
+/* Has the member another database besides its first? The answer can be a tenth of a second old. */
+bool lookup_has_several(struct server *server);
+
 /* The 404 for a name that was not found. */
 void lookup_reply_unknown(struct http_request *r);
 

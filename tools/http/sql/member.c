@@ -89,6 +89,18 @@ bool member_leads(struct session *s)
     return ask(s, "SELECT dust_role()", role) && strcmp(role, "leader") == 0;
 }
 
+bool member_is_down(struct server *server, uint64_t id)
+{
+    char error[HTTP_ERROR_MAX], sql[80], state[ANSWER_MAX];
+    struct session *s = session_take_for_server(&server->first, SESSION_OWN, LEVEL_STALE, error);
+    bool is_down;
+
+    snprintf(sql, sizeof sql, "SELECT state FROM temp.dust_members WHERE id = %lld", (long long)id);
+    is_down = s != NULL && ask(s, sql, state) && strcmp(state, "down") == 0;
+    session_give(s);
+    return is_down;
+}
+
 uint64_t member_index(struct session *s)
 {
     char index[ANSWER_MAX];

@@ -23,6 +23,9 @@ bool member_await_leader(struct server *server);
 
 bool member_leads(struct session *s);
 
+/* Does this member take the other one, with this id, for down? */
+bool member_is_down(struct server *server, uint64_t id);
+
 /* The log index that it has applied, or 0. */
 uint64_t member_index(struct session *s);
 

@@ -1,6 +1,7 @@
 #include "tools/http/util/endpoint.h"
 
 #include <arpa/inet.h>
+#include <ctype.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -81,4 +82,16 @@ bool endpoint_is_loopback(const struct endpoint *e)
 bool endpoint_is_wildcard(const struct endpoint *e)
 {
     return e->host[0] == '\0' || strcmp(e->host, "0.0.0.0") == 0 || strcmp(e->host, "::") == 0;
+}
+
+size_t endpoint_of_database(const char *url, const char *database, char *out, size_t size)
+{
+    size_t n = (size_t)snprintf(out, size, "%s%s", url, *database != '\0' ? "/" : "");
+
+    for (const unsigned char *p = (const unsigned char *)database; *p != '\0' && n < size; p++) {
+        bool is_plain = *p < 0x80 && (isalnum(*p) || strchr("/-._~", *p) != NULL);
+
+        n += (size_t)snprintf(out + n, size - n, is_plain ? "%c" : "%%%02X", *p);
+    }
+    return n < size ? n : size - 1;
 }

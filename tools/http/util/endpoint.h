@@ -18,6 +18,10 @@ bool endpoint_parse(const char *text, struct endpoint *out);
 /* Writes it in the same form. */
 void endpoint_format(const struct endpoint *e, char *out, size_t size);
 
+/* Writes a server's URL, with a database's name in percent-encoding after it unless that is empty. `size` has room for three
+ * bytes for each of the name's. Returns the length. */
+size_t endpoint_of_database(const char *url, const char *database, char *out, size_t size);
+
 /* Is the host "localhost" or a loopback address? No name is resolved. */
 bool endpoint_is_loopback(const struct endpoint *e);
 

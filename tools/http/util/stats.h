@@ -5,7 +5,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#define STATS_ROUTES 32
+#define STATS_ROUTES 40
 #define STATS_FIRST_STATUS 200u
 #define STATS_STATUSES 400u
 #define STATS_BUCKETS 12
