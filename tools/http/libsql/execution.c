@@ -77,6 +77,12 @@ static bool apply_settings(struct execution *x)
     return true;
 }
 
+static bool refuse_to_write(struct execution *x)
+{
+    return failure_set(&x->failure, "SQLITE_READONLY",
+        "this user cannot write, because it lacks the permission \"execute\". Add that in the users file");
+}
+
 static bool take_session(struct execution *x)
 {
     enum session_kind kind = access_may_execute(x->request) ? SESSION_STREAM : SESSION_READ;
@@ -96,8 +102,14 @@ static bool take_session(struct execution *x)
     if (x->session == NULL) {
         return failure_set(&x->failure, CODE_UNAVAILABLE, "%s", error);
     }
-    if (!execution_is_in_transaction(x)) {
-        session_set_read_only(x->session, false);
+
+    /* A held session may be from before its user lost the permission. */
+    if (kind == SESSION_READ && sqlite3_txn_state(session_db(x->session), "main") == SQLITE_TXN_WRITE) {
+        execution_roll_back(x);
+        return refuse_to_write(x);
+    }
+    if (kind == SESSION_READ || !execution_is_in_transaction(x)) {
+        session_set_read_only(x->session, kind == SESSION_READ);
     }
     sqlite3_busy_timeout(session_db(x->session), patience_lock_wait_ms(&x->patience));
     change_counter_set(session_counter(x->session), x->stream->state.counts);
@@ -139,21 +151,23 @@ static bool has_committed_after_all(struct execution *x)
 }
 
 /* Ends a statement's own transaction. What a conflict has left, as with OR FAIL, is committed, as SQLite would do. */
-static bool end_own_transaction(struct execution *x, bool has_succeeded)
+static bool end_own_transaction(struct execution *x, bool has_succeeded, int64_t total_before)
 {
     bool commits = has_succeeded || (is_conflict(x->failure.rc) && execution_is_in_transaction(x));
+    struct change_counts *counts = &x->stream->state.counts;
     struct failure conflict;
-    bool has_committed;
 
     if (!has_succeeded) {
         conflict = x->failure;
     }
-    has_committed = commits && (run_own(x, "COMMIT") || has_committed_after_all(x));
-    execution_roll_back(x);
-    if (has_committed && !has_succeeded) {
+    if (commits && !run_own(x, "COMMIT") && !has_committed_after_all(x)) {
+        *counts = (struct change_counts){.last_rowid = counts->last_rowid, .total = total_before};
+        has_succeeded = false;
+    } else if (!has_succeeded) {
         x->failure = conflict;
     }
-    return has_committed && has_succeeded;
+    execution_roll_back(x);
+    return has_succeeded;
 }
 
 /* ---- one statement ---- */
@@ -228,8 +242,7 @@ static bool prepare(struct execution *x, struct statement *s)
         return false;
     }
     if (!sqlite3_stmt_readonly(s->prepared) && !access_may_execute(x->request)) {
-        return failure_set(&x->failure, "SQLITE_READONLY",
-            "this user cannot write, because it lacks the permission \"execute\". Add that in the users file");
+        return refuse_to_write(x);
     }
     return true;
 }
@@ -243,13 +256,15 @@ static bool may_leave_something(const struct execution *x, const struct statemen
 
 static bool run_prepared(struct execution *x, const struct statement *s)
 {
+    int64_t total_before = x->stream->state.counts.total;
+
     if (may_leave_something(x, s) && !reserve_place(x)) {
         return false;
     }
     if (s->kind != SQL_ROWS || execution_is_in_transaction(x)) {
         return step_to_end(x, s);
     }
-    return run_own(x, "BEGIN IMMEDIATE") && end_own_transaction(x, step_to_end(x, s));
+    return run_own(x, "BEGIN IMMEDIATE") && end_own_transaction(x, step_to_end(x, s), total_before);
 }
 
 static bool run_plainly(struct execution *x, struct statement *s)

@@ -225,8 +225,7 @@ static enum verdict run_statement(struct runner *r, struct script *script, const
     bool was_open = execution_is_in_transaction(r->x);
     const char *sql = script->sql;
 
-    /* After an unknown outcome in this very request, not even a ROLLBACK can say that it has worked. */
-    if (before.state.loss != LOSS_NONE && before.state.loss != LOSS_UNKNOWN && dialect_is_rollback(sql)) {
+    if (before.state.loss != LOSS_NONE && dialect_is_rollback(sql)) {
         return pass_rollback(r, script, step);
     }
     if (!may_run(r, sql)) {
@@ -362,10 +361,7 @@ void runner_run(struct execution *x, struct run_options *options)
         advance(&r);
     }
     x->patience.deadline_ms = NULL;
-    state->loss_is_known = state->loss_is_known || r.begin_has_failed;
 
-    /* The client has been told. Whatever has become of that request, the stream has no transaction now. */
-    if (state->loss == LOSS_UNKNOWN) {
-        state->loss = LOSS_MEMBER;
-    }
+    /* After an unknown outcome, the client must not be told later that nothing was committed. */
+    state->loss_is_known = state->loss_is_known || r.begin_has_failed || state->loss == LOSS_UNKNOWN;
 }
