@@ -1,6 +1,7 @@
 """libSQL's protocol on one member: requests, values, errors and the dialect."""
 import json
 import math
+import os
 import random
 import sqlite3
 from concurrent.futures import ThreadPoolExecutor
@@ -8,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from api import Server
+from cluster import wait_until
 from hrana import (CLOSE, GET_AUTOCOMMIT, Failure, Stream, atomic, batch, execute, ok, response_of, rows_of, sequence,
                    statement, step)
 
@@ -186,9 +188,13 @@ def test_a_client_learns_what_is_spoken(server):
     assert reply.status == 501 and "https://" in reply.json["message"]
 
 
-def test_with_several_databases_the_url_must_name_one(server, stream):
+def test_with_several_databases_the_url_must_name_one(box, server, stream):
     assert server.post("//v2/pipeline", {"requests": []}).status == 200
-    assert server.request("PUT", "/tenants/b.db/db").status == 201
+    os.mkdir(box.path("tenants"))
+    program = box.worker("program")
+    program.open(f"file:{box.path('tenants/b.db')}?member={server.path}", uri=True)
+    program.script("VACUUM")
+    wait_until("it has noticed", lambda: server.post("/v2/pipeline", {"requests": []}).status != 200)
     for name in "", "tenants":
         failure = Stream(server, database=name).fails("SELECT 1")
         assert failure.status == 404 and "slash" in failure.message
@@ -218,7 +224,8 @@ def test_concurrent_inserts_each_get_their_own_result(server, stream):
     with ThreadPoolExecutor(16) as pool:
         results = list(pool.map(insert, range(400)))
     assert set(results[::10]) == {"SQLITE_CONSTRAINT"}
-    assert stream.rows("SELECT n, rowid, before FROM c ORDER BY n") == [[n, results[n], 0] for n in range(400) if n % 10]
+    expected = [[n, results[n], 0] for n in range(400) if n % 10]
+    assert stream.rows("SELECT n, rowid, before FROM c ORDER BY n") == expected
 
 
 # ---- the dialect ----

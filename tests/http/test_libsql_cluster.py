@@ -172,8 +172,8 @@ def test_without_a_majority_a_request_fails_and_has_had_no_effect(servers):
     c.rows("SELECT * FROM t")
     a.kill9()
     b.kill9()
-    results = Stream(c).send(execute("INSERT INTO t VALUES (1)"), execute("SELECT * FROM t"), execute("SELECT * FROM u"),
-                             execute("BEGIN IMMEDIATE"), execute("INSERT INTO t VALUES (2)"))
+    results = Stream(c).send(execute("INSERT INTO t VALUES (1)"), execute("SELECT * FROM t"),
+                             execute("SELECT * FROM u"), execute("BEGIN IMMEDIATE"), execute("DELETE FROM t"))
     assert [r["error"]["code"] for r in results] == ["UNAVAILABLE"] * 4 + ["TRANSACTION_CLOSED"]
     a.restart().up()
     wait_until("it serves", lambda: Stream(c).send(execute("SELECT * FROM t"))[0]["type"] == "ok", 60)

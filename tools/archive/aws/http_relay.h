@@ -4,6 +4,7 @@
 #ifndef DUST_TOOLS_ARCHIVE_AWS_HTTP_RELAY_H
 #define DUST_TOOLS_ARCHIVE_AWS_HTTP_RELAY_H
 
+#include <stdbool.h>
 #include <stddef.h>
 
 #include "vfs/util/err.h"

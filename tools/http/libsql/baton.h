@@ -14,6 +14,7 @@
 #ifndef DUST_TOOLS_HTTP_LIBSQL_BATON_H
 #define DUST_TOOLS_HTTP_LIBSQL_BATON_H
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <stdint.h>
 

@@ -3,6 +3,7 @@
 #include <errno.h>
 #include <math.h>
 #include <sodium.h>
+#include <stdalign.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
