@@ -80,6 +80,21 @@ def test_errors_have_codes_and_leave_the_stream_usable(stream):
     assert stream.rows("SELECT * FROM t; -- a comment") == [[1, "a"]]
 
 
+def test_a_pragma_that_fails_has_no_effect(stream):
+    off = "PRAGMA foreign_keys = OFF"
+    for request in (execute(off + "; SELECT 1"), execute(off, 1), execute(off + " nonsense"),
+                    {"type": "describe", "sql": "EXPLAIN " + off}):
+        failed, keys = stream.send(request, execute("PRAGMA foreign_keys"))
+        assert failed["type"] == "error" and rows_of(response_of(keys)["result"]) == [[1]], request
+
+
+def test_a_sequence_with_a_nul_does_not_run(stream):
+    stream.run("INSERT INTO t VALUES (1, 1)")
+    with pytest.raises(Failure, match="NUL"):
+        stream.ask(sequence("BEGIN READONLY; COMMIT; DELETE FROM t\0 WHERE 0"))
+    assert stream.rows("SELECT id FROM t") == [[1]]
+
+
 def test_a_batch_has_all_conditions(stream):
     error, autocommit = {"type": "error", "step": 1}, {"type": "is_autocommit"}
     result = stream.ask(batch(

@@ -121,6 +121,19 @@ def test_a_transaction_whose_member_is_killed_is_lost_and_its_stream_goes_on(ser
     assert free.on(a).rows("SELECT last_insert_rowid()") == held.rows("SELECT * FROM t") == [[1]]
 
 
+@pytest.mark.parametrize("begin, code", [("BEGIN", "TRANSACTION_LOST"), ("SAVEPOINT outer", "OUTCOME_UNKNOWN")])
+def test_nothing_runs_outside_a_transaction_whose_member_hangs_at_a_release(servers, begin, code):
+    a, b, c = servers
+    stream = Stream(b)
+    stream.ask(sequence(f"{begin}; INSERT INTO t VALUES ('debit'); SAVEPOINT s"))
+    b.freeze()
+    for sql in "RELEASE s", "ROLLBACK TO s", "INSERT INTO t VALUES ('credit')":
+        assert stream.on(c).fails(sql).code == code
+    stream.run("ROLLBACK")
+    assert stream.rows("SELECT * FROM t") == []
+    b.thaw()
+
+
 def test_a_member_that_hangs_is_given_up(servers):
     a, b, c = servers
     free, reading, committing = Stream(b), Stream(b), Stream(b)

@@ -10,6 +10,7 @@ from cluster import wait_until
 from hrana import CLOSE, Failure, Stream, atomic, execute, rows_of, sequence
 
 ANN, BOB, READER, MONITOR = (name * 16 for name in "abrm")
+SLOW_QUERY = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 300000) SELECT count(*) FROM n"
 USERS = [{"username": "ann", "token": ANN, "password": "secret", "perms": ["query", "execute"]},
          {"username": "bob", "token": BOB, "perms": ["all"]},
          {"username": "reader", "token": READER, "perms": ["query"]},
@@ -140,12 +141,44 @@ def test_a_silent_client_keeps_the_write_lock_while_nobody_waits(server, stream)
     stream.run("COMMIT")
 
 
-def test_a_slow_client_cannot_keep_a_writer_waiting_for_ever(server, stream):
+def test_a_stop_answers_the_writer_that_waits_and_a_sequence_says_what_it_has_committed(server, stream):
+    endless = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i FROM n) SELECT count(*) FROM n"
+    with ThreadPoolExecutor() as pool:
+        script = pool.submit(Stream(server).once, sequence(f"SELECT 1; INSERT INTO t VALUES (1); {endless}"))
+        wait_until("it has committed", lambda: server.rows("SELECT * FROM t"))
+        stream.run("BEGIN IMMEDIATE")
+        writer = pool.submit(Stream(server).send, execute("DELETE FROM t WHERE v = 2"))
+        wait_until("it waits", lambda: server.rows("SELECT dust_status('turn_waiting')") == [[1]])
+        assert server.stop() == 0
+        assert writer.result()[0].get("error", {}).get("code") in (None, "UNAVAILABLE")
+        with pytest.raises(Failure, match="PARTLY_COMMITTED.*statement 2,"):
+            script.result()
+
+
+def test_short_statements_are_abandoned_when_their_client_goes(server, stream):
+    short = SLOW_QUERY.replace("300000", "30000") + ";"
+    connection = server.connect()
+    script = sequence("BEGIN IMMEDIATE;" + short * 2000 + "INSERT INTO t VALUES (1); COMMIT")
+    connection.request("POST", "/v2/pipeline", json.dumps({"requests": [script]}))
+    wait_until("it has the lock", lambda: server.rows("SELECT dust_status('turn_held')") == [[1]])
+    connection.close()
+    stream.run("INSERT INTO t VALUES (2)")
+    assert stream.rows("SELECT * FROM t") == [[2]]
+
+
+def test_a_response_cannot_fill_the_disk_with_names_alone(box, small_disk):
+    stream = Stream(Server(box, path=small_disk("small", 200, 1) + "/a.db").up())
+    store = {"type": "store_sql", "sql_id": 1, "sql": f"SELECT 1 AS {'x' * 10**6}"}
+    results = stream.send(store, *[{"type": "describe", "sql_id": 1}] * 300)
+    assert results[1]["type"] == "ok" and results[-1]["error"]["code"] == "LIMIT_EXCEEDED"
+
+
+def test_a_busy_client_cannot_keep_a_writer_waiting_for_ever(server, stream):
     stream.run("BEGIN IMMEDIATE")
     with ThreadPoolExecutor() as pool:
         writer = pool.submit(Stream(server).run, "INSERT INTO t VALUES (2)")
         with pytest.raises(Failure, match="TRANSACTION_TIMEOUT"):
-            wait_until("it loses the lock", lambda: not stream.rows("SELECT 1"), 60, 0.5)
+            wait_until("it loses the lock", lambda: not stream.rows(SLOW_QUERY), 60, 0.05)
         assert writer.result()["affected_row_count"] == 1
 
 
@@ -167,6 +200,16 @@ def test_open_transactions_are_limited_for_a_user_and_for_the_member(guarded):
     first.send(CLOSE)
     refused.run("BEGIN")
     assert refused.rows("SELECT * FROM t") == [[2]]
+
+
+def test_readers_leave_places_for_writers_and_a_password_is_the_same_user_as_its_token(guarded):
+    for _ in range(64):
+        Stream(guarded, READER).run("BEGIN")
+    assert Stream(guarded, READER).fails("BEGIN").code == "LIMIT_EXCEEDED"
+    stream = Stream(guarded, ANN)
+    stream.run("BEGIN IMMEDIATE")
+    reply = guarded.post("/v3/pipeline", {"baton": stream.baton, "requests": [execute("COMMIT")]}, login="ann:secret")
+    assert reply.json["results"][0]["type"] == "ok"
 
 
 def test_settings_are_limited(stream):

@@ -24,7 +24,7 @@
 /* Digests have one length, so they can be compared in constant time. */
 struct user {
     unsigned char digest[DIGEST_SIZE]; /* of "name:password", or of a token */
-    unsigned permissions;
+    struct login login;
 };
 
 struct users {
@@ -122,7 +122,7 @@ static bool is_good_token(const char *token)
 }
 
 static bool add_token(
-    struct users *users, const char *name, const char *token, unsigned permissions, char problem[PROBLEM_MAX])
+    struct users *users, const char *name, const char *token, struct login login, char problem[PROBLEM_MAX])
 {
     struct user *user = &users->list[users->n];
 
@@ -144,16 +144,16 @@ static bool add_token(
             return false;
         }
     }
-    user->permissions = permissions;
+    user->login = login;
     users->n++;
     return true;
 }
 
 static bool add_password(
-    struct users *users, const char *name, const char *password, unsigned permissions, char problem[PROBLEM_MAX])
+    struct users *users, const char *name, const char *password, struct login login, char problem[PROBLEM_MAX])
 {
     struct user *user = &users->list[users->n];
-    char *login;
+    char *text;
     int rv;
 
     if (password == NULL) {
@@ -162,12 +162,12 @@ static bool add_password(
         return false;
     }
     snprintf(problem, PROBLEM_MAX, "out of memory");
-    if (asprintf(&login, "%s:%s", name, password) < 0) {
+    if (asprintf(&text, "%s:%s", name, password) < 0) {
         return false;
     }
-    rv = hash_login(login, strlen(login), user->digest);
-    free(login);
-    user->permissions = permissions;
+    rv = hash_login(text, strlen(text), user->digest);
+    free(text);
+    user->login = login;
     users->n++;
     return rv == 0;
 }
@@ -178,7 +178,8 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
     const char *name = text_of(json_member(entry, "username"));
     const char *password = text_of(json_member(entry, "password"));
     const struct json_value *token = json_member(entry, "token");
-    unsigned permissions = LOGGED_IN;
+    struct login login = {.permissions = LOGGED_IN};
+    unsigned char digest[DIGEST_SIZE];
 
     /* In a Basic login, the first colon ends the name. */
     if (name == NULL || *name == '\0' || strchr(name, ':') != NULL) {
@@ -200,16 +201,21 @@ static bool add_user(struct users *users, const struct json_value *entry, char p
         users->ignores_password = users->ignores_password || (password != NULL && password[0] != '\0');
         return read_permissions(json_member(entry, "perms"), &users->everyone, problem);
     }
-    if (!read_permissions(json_member(entry, "perms"), &permissions, problem)) {
+    if (!read_permissions(json_member(entry, "perms"), &login.permissions, problem)) {
         return false;
     }
-    if (token != NULL && !add_token(users, name, text_of(token), permissions, problem)) {
+    if (hash_login(name, strlen(name), digest) != 0) {
+        snprintf(problem, PROBLEM_MAX, "out of memory");
+        return false;
+    }
+    memcpy(&login.user, digest, sizeof login.user);
+    if (token != NULL && !add_token(users, name, text_of(token), login, problem)) {
         return false;
     }
     if (token != NULL && json_member(entry, "password") == NULL) {
         return true;
     }
-    return add_password(users, name, password, permissions, problem);
+    return add_password(users, name, password, login, problem);
 }
 
 /* Builds the users from the file's array. Returns NULL, with the cause in `problem`, if an entry is not valid. */
@@ -348,11 +354,9 @@ struct login users_log_in(struct users *users, const char *authorization)
     for (size_t i = 0; has_login && i < users->n; i++) {
         unsigned matches = gnutls_memcmp(digest, users->list[i].digest, DIGEST_SIZE) == 0;
 
-        login.permissions |= users->list[i].permissions & (0u - matches);
+        login.permissions |= users->list[i].login.permissions & (0u - matches);
+        login.user |= users->list[i].login.user & ((uint64_t)0 - matches);
     }
     pthread_mutex_unlock(&users->mutex);
-    if ((login.permissions & LOGGED_IN) != 0) {
-        memcpy(&login.user, digest, sizeof login.user);
-    }
     return login;
 }

@@ -23,7 +23,7 @@ enum permission {
 
 struct login {
     unsigned permissions;
-    uint64_t user; /* differs for each password and each token, and is the same on all members; 0 without a login */
+    uint64_t user; /* a hash of the name, and so the same on all members; 0 without a login */
 };
 
 /* Returns NULL, with the cause and the remedy in `error`, if the file is not a valid users file. */

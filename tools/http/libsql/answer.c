@@ -66,20 +66,24 @@ static void store(struct answer *a)
     (void)results_store(&a->out, &a->spool, unused);
 }
 
+bool answer_check_room(const struct answer *a, struct failure *failure)
+{
+    if (a->spool.size > ANSWER_BYTES_MAX || (a->spool.size >= DISK_CHECK_BYTES && spool_crowds_disk(&a->spool))) {
+        return failure_set(failure, CODE_LIMIT,
+            "the response would be larger than 1 GiB, or than half of the member's free space. Ask for less at a time");
+    }
+    return true;
+}
+
 static bool store_rows(struct answer *a, struct failure *failure)
 {
-    uint64_t before = a->spool.size;
-
+    if (!output_full(&a->out)) {
+        return true;
+    }
     if (!results_store(&a->out, &a->spool, failure->text)) {
         return failure_of_sqlite(failure, SQLITE_FULL);
     }
-    if (a->spool.size > ANSWER_BYTES_MAX ||
-        (a->spool.size / DISK_CHECK_BYTES != before / DISK_CHECK_BYTES && spool_crowds_disk(&a->spool))) {
-        return failure_set(failure, CODE_LIMIT,
-            "the response would be larger than 1 GiB, or than half of the member's free space. Ask for fewer rows "
-            "at a time");
-    }
-    return true;
+    return answer_check_room(a, failure);
 }
 
 void answer_begin(struct answer *a, const char *dir, bool is_cursor)

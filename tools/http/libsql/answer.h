@@ -22,6 +22,9 @@ struct answer {
 
 void answer_begin(struct answer *a, const char *dir, bool is_cursor);
 
+/* Returns false if the response has passed its limit. Ask before each statement; answer_add_row asks by itself. */
+bool answer_check_room(const struct answer *a, struct failure *failure);
+
 /* Goes back to an earlier a->out.at. */
 void answer_cut(struct answer *a, struct output_place place);
 

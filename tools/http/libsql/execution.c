@@ -121,12 +121,12 @@ static bool reserve_place(struct execution *x)
     if (x->held != NULL || x->pipeline->closes) {
         return true;
     }
-    x->held = held_reserve(x->held_streams, x->stream->state.user);
-    return x->held != NULL ||
-           failure_set(&x->failure, CODE_LIMIT,
-               "too many streams have a transaction or temporary tables: a member holds %u, and %u for one user. End "
-               "some, or retry later",
-               HELD_MAX, HELD_MAX_PER_USER);
+    x->held = held_reserve(x->held_streams, x->stream->state.user, access_may_execute(x->request));
+    return x->held != NULL || failure_set(&x->failure, CODE_LIMIT,
+                                  "too many streams have a transaction or temporary tables: a member holds %u, %u for "
+                                  "one user, and %u for "
+                                  "users who cannot write. End some, or retry later",
+                                  HELD_MAX, HELD_MAX_PER_USER, HELD_MAX_OF_READERS);
 }
 
 /* ---- commits ---- */
@@ -309,8 +309,8 @@ static bool run_drop_table(struct execution *x, struct statement *s)
 
 static bool run_foreign_keys(struct execution *x, struct statement *s, bool turns_on)
 {
+    bool were_on = set_foreign_keys(x, -1);
     int rc = SQLITE_DONE;
-    bool has_succeeded;
 
     if (!turns_on && dialect_only_sets(x->pipeline)) {
         rc = dialect_check_lost_keys_off(session_db(x->session), &x->failure);
@@ -318,11 +318,14 @@ static bool run_foreign_keys(struct execution *x, struct statement *s, bool turn
     if (rc != SQLITE_DONE) {
         return rc != SQLITE_ROW && fail(x);
     }
-    has_succeeded = run_plainly(x, s);
-    if (has_succeeded && !execution_is_in_transaction(x)) {
+    if (!run_plainly(x, s)) {
+        set_foreign_keys(x, were_on); /* SQLite applies it before it finds a mistake in its syntax */
+        return false;
+    }
+    if (!execution_is_in_transaction(x)) {
         x->stream->state.foreign_keys = set_foreign_keys(x, -1) ? KEYS_ON : KEYS_OFF;
     }
-    return has_succeeded;
+    return true;
 }
 
 static bool run_setting(struct execution *x, struct statement *s, const struct sql_pragma *pragma)
@@ -333,8 +336,8 @@ static bool run_setting(struct execution *x, struct statement *s, const struct s
         return run_foreign_keys(x, s, pragma->is_true);
     }
 
-    /* The first ends with its transaction, and the others are kept in the database. */
-    if (sql_word_is(pragma->name, pragma->name_size, "defer_foreign_keys auto_vacuum journal_mode")) {
+    /* It ends with its transaction. */
+    if (sql_word_is(pragma->name, pragma->name_size, "defer_foreign_keys")) {
         return run_plainly(x, s);
     }
     memcpy(before, x->stream->settings, sizeof before);
@@ -410,9 +413,28 @@ static bool run_combined(struct execution *x, struct statement *s)
     return has_succeeded;
 }
 
-static bool check_has_statement(struct execution *x, const struct script *script)
+/* The checks that must come before it is prepared, at which a PRAGMA already acts. */
+static bool check_statement(struct execution *x, const struct script *script, bool must_be_one)
 {
-    return !script_done(script) || failure_set(&x->failure, "SQL_NO_STATEMENT", "the SQL has no statement");
+    const char *sql = script->sql;
+
+    if (script_done(script)) {
+        return failure_set(&x->failure, "SQL_NO_STATEMENT", "the SQL has no statement");
+    }
+    if (SQL_BEGINS_WITH(sql, "EXPLAIN", "PRAGMA") || SQL_BEGINS_WITH(sql, "EXPLAIN", "QUERY", "PLAN", "PRAGMA")) {
+        return failure_set(&x->failure, CODE_UNSUPPORTED, "EXPLAIN would run the PRAGMA. Send the PRAGMA alone");
+    }
+    if (SQL_BEGINS_WITH(sql, "PRAGMA")) {
+        struct script rest = {.item = script->item, .sql = sql_next_statement(sql)};
+
+        if (script->item->n_values != 0) {
+            return failure_set(&x->failure, "ARGS_INVALID", "a PRAGMA takes no arguments");
+        }
+        if (must_be_one && !check_is_one_statement(x, &rest)) {
+            return false;
+        }
+    }
+    return answer_check_room(&x->answer, &x->failure);
 }
 
 bool execution_run(struct execution *x, struct script *script, const struct step *step, size_t index)
@@ -421,7 +443,7 @@ bool execution_run(struct execution *x, struct script *script, const struct step
         .sql = script->sql, .kind = sql_kind(script->sql), .script = script, .step = step, .index = index};
 
     x->failure.rc = SQLITE_OK;
-    if (!check_has_statement(x, script)) {
+    if (!check_statement(x, script, step != NULL)) {
         return false;
     }
     return may_combine(x, &s) ? run_combined(x, &s) : run_alone(x, &s);
@@ -434,7 +456,7 @@ bool execution_describe(struct execution *x, struct script *script)
     bool is_good;
     int rc;
 
-    if (!check_has_statement(x, script)) {
+    if (!check_statement(x, script, true)) {
         return false;
     }
 

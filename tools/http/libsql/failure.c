@@ -3,6 +3,15 @@
 #include <sqlite3.h>
 #include <stdarg.h>
 #include <stdio.h>
+#include <string.h>
+
+#include "vfs/util/sql_scan.h"
+
+bool failure_invites_retry(const struct failure *f)
+{
+    return sql_word_is(f->code, strlen(f->code),
+        CODE_UNAVAILABLE " " CODE_LIMIT " SQLITE_BUSY TRANSACTION_LOST TRANSACTION_TIMEOUT TRANSACTION_CLOSED");
+}
 
 bool failure_set(struct failure *f, const char *code, const char *format, ...)
 {
@@ -38,8 +47,9 @@ bool failure_of_loss(struct failure *f, enum loss loss)
             "the transaction was rolled back, because of another writer or a change of leader. Run it again");
     case LOSS_TIMEOUT:
         return failure_set(f, "TRANSACTION_TIMEOUT",
-            "the transaction was rolled back, because it waited too long for its client: 5 s with the write lock while "
-            "another writer waits, or else 60 s. Run it again, without pauses");
+            "the transaction was rolled back, because its client was silent for too long (5 s while another writer "
+            "waits, or else 60 s), or it has kept another writer waiting for 20 s. Run it again without pauses, or as "
+            "one batch");
     case LOSS_MEMBER:
         return failure_set(f, "TRANSACTION_LOST",
             "the member that had the transaction is lost, so nothing of it was committed. Run it again");

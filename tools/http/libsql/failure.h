@@ -19,6 +19,9 @@ struct failure {
 /* Why a stream has lost the transaction that its client has begun. */
 enum loss : uint8_t { LOSS_NONE, LOSS_ROLLED_BACK, LOSS_ABORTED, LOSS_TIMEOUT, LOSS_MEMBER, LOSS_UNKNOWN };
 
+/* Does its code tell the client to run the same again? */
+bool failure_invites_retry(const struct failure *f);
+
 /* All return false. */
 
 bool failure_set(struct failure *f, const char *code, const char *format, ...) __attribute__((format(printf, 3, 4)));

@@ -20,13 +20,15 @@ struct held {
     uint64_t user, stream, sequence;
     struct session *session;  /* unless it is free or in use */
     uint64_t silent_since_ms; /* likewise */
-    uint64_t silences_ms;     /* the earlier ones of its transaction */
+    uint64_t begun_ms;        /* of its transaction */
+    bool may_write;
 };
 
 struct held_streams {
     pthread_mutex_t mutex;
     pthread_cond_t wake, examined;
     pthread_t thread;
+    const atomic_bool *stopping;
     bool is_asleep, is_ending;
     struct held places[HELD_MAX];
 };
@@ -42,26 +44,21 @@ static int64_t wanted_ms(struct session *session)
     return holds_lock ? one_int(session_db(session), "SELECT coalesce(dust_status('turn_wanted_ms'), -1)", 0) : -1;
 }
 
-static bool has_passed_limit(struct session *session, uint64_t silence_ms, uint64_t silences_ms)
-{
-    if (silence_ms >= HELD_SILENCE_MS || silences_ms >= HELD_SILENCES_MS) {
-        return true;
-    }
-    return wanted_ms(session) >= (silence_ms >= HELD_LOCK_SILENCE_MS ? 0 : HELD_LOCK_SILENCES_MS);
-}
-
 /* Ends a waiting stream if it has passed a limit. It releases the mutex while it uses the session. */
 static void examine(struct held *h)
 {
-    uint64_t silence_ms = clock_ms() - h->silent_since_ms, silences_ms = h->silences_ms + silence_ms;
-    bool is_over;
+    uint64_t now_ms = clock_ms(), silence_ms = now_ms - h->silent_since_ms;
 
-    if (silence_ms < HELD_LOCK_SILENCE_MS && silences_ms < HELD_LOCK_SILENCES_MS) {
+    /* At a stop, a writer that waits for this one's lock should still get its answer. */
+    bool is_over =
+        silence_ms >= HELD_SILENCE_MS || now_ms - h->begun_ms >= HELD_AGE_MS || atomic_load(h->all->stopping);
+
+    if (!is_over && silence_ms < HELD_LOCK_SILENCE_MS) {
         return;
     }
     h->state = EXAMINED;
     pthread_mutex_unlock(&h->all->mutex);
-    is_over = has_passed_limit(h->session, silence_ms, silences_ms);
+    is_over = is_over || wanted_ms(h->session) >= 0;
     if (is_over) {
         session_give(h->session);
     }
@@ -96,13 +93,14 @@ static void *run(void *arg)
     return NULL;
 }
 
-struct held_streams *held_streams_new(void)
+struct held_streams *held_streams_new(const atomic_bool *stopping)
 {
     struct held_streams *all = calloc(1, sizeof *all);
 
     if (all == NULL) {
         return NULL;
     }
+    all->stopping = stopping;
     pthread_mutex_init(&all->mutex, NULL);
     cond_init_monotonic(&all->wake);
     cond_init_monotonic(&all->examined);
@@ -137,21 +135,23 @@ void held_streams_free(struct held_streams *all)
 
 /* ---- requests ---- */
 
-struct held *held_reserve(struct held_streams *all, uint64_t user)
+struct held *held_reserve(struct held_streams *all, uint64_t user, bool may_write)
 {
     struct held *found = NULL;
-    unsigned of_user = 0;
+    unsigned of_user = 0, of_readers = 0;
 
     pthread_mutex_lock(&all->mutex);
     for (struct held *h = all->places; h < all->places + HELD_MAX; h++) {
         of_user += h->state != FREE && h->user == user;
+        of_readers += h->state != FREE && !h->may_write;
         found = found == NULL && h->state == FREE ? h : found;
     }
-    if (of_user >= HELD_MAX_PER_USER) {
+    if (of_user >= HELD_MAX_PER_USER || (!may_write && of_readers >= HELD_MAX_OF_READERS)) {
         found = NULL;
     }
     if (found != NULL) {
-        *found = (struct held){.all = all, .state = IN_USE, .user = user};
+        *found =
+            (struct held){.all = all, .state = IN_USE, .user = user, .begun_ms = clock_ms(), .may_write = may_write};
     }
     if (all->is_asleep) {
         all->is_asleep = false;
@@ -181,7 +181,6 @@ struct held *held_take(struct held_streams *all, uint64_t stream, uint64_t seque
     }
     if (h != NULL) {
         h->state = IN_USE;
-        h->silences_ms += clock_ms() - h->silent_since_ms;
         *session = h->session;
     }
     pthread_mutex_unlock(&all->mutex);
@@ -201,10 +200,15 @@ void held_keep(struct held *h, uint64_t stream, uint64_t sequence, struct sessio
     pthread_mutex_unlock(&h->all->mutex);
 }
 
-void held_forget_silences(struct held *h)
+bool held_has_overstayed(const struct held *h, struct session *session)
+{
+    return clock_ms() - h->begun_ms >= HELD_LOCK_WANTED_MS && wanted_ms(session) >= HELD_LOCK_WANTED_MS;
+}
+
+void held_renew(struct held *h)
 {
     if (h != NULL) {
-        h->silences_ms = 0;
+        h->begun_ms = clock_ms();
     }
 }
 

@@ -91,21 +91,33 @@ static bool open_baton(struct visit *v)
                "each baton once");
 }
 
-/* Decides whether a statement of the pipeline could commit: a COMMIT or RELEASE, or a write after a ROLLBACK. */
-static bool can_commit(const struct pipeline *p)
+/* Decides whether a statement in this text could commit. *is_open is cleared at a ROLLBACK, after which a write would. */
+static bool text_can_commit(const struct visit *v, const char *sql, bool is_sequence, bool *is_open)
 {
-    bool is_open = true;
+    const char *commits = v->stream.state.release_can_commit ? "COMMIT END RELEASE" : "COMMIT END";
+
+    /* The END of a trigger's body can pass for a commit only in a sequence, where it errs on the safe side. */
+    for (; *sql != '\0'; sql = is_sequence ? sql_next_statement(sql) : "") {
+        if (SQL_BEGINS_WITH(sql, commits) || (!*is_open && !SQL_BEGINS_WITH(sql, "SELECT"))) {
+            return true;
+        }
+        *is_open = *is_open && !dialect_is_rollback(sql);
+    }
+    return false;
+}
+
+static bool can_commit(const struct visit *v)
+{
+    const struct pipeline *p = &v->pipeline;
+    bool is_open = v->stream.state.has_transaction;
 
     for (const struct stream_request *request = p->requests; request < p->requests + p->n_requests; request++) {
-        bool runs =
-            request->type == REQUEST_EXECUTE || request->type == REQUEST_BATCH || request->type == REQUEST_SEQUENCE;
+        bool is_sequence = request->type == REQUEST_SEQUENCE;
+        bool runs = is_sequence || request->type == REQUEST_EXECUTE || request->type == REQUEST_BATCH;
 
         for (size_t i = 0; runs && request->refusal.code == NULL && i < request->n_steps; i++) {
-            for (const char *sql = request->steps[i].item.sql; *sql != '\0'; sql = sql_next_statement(sql)) {
-                if (SQL_BEGINS_WITH(sql, "COMMIT END RELEASE") || (!is_open && !SQL_BEGINS_WITH(sql, "SELECT"))) {
-                    return true;
-                }
-                is_open = is_open && !dialect_is_rollback(sql);
+            if (text_can_commit(v, request->steps[i].item.sql, is_sequence, &is_open)) {
+                return true;
             }
         }
     }
@@ -147,7 +159,7 @@ static bool pass_on(struct visit *v)
     if (result == RELAY_ANSWERED) {
         return false;
     }
-    may_have_committed = result == RELAY_UNKNOWN && (!v->stream.state.has_transaction || can_commit(&v->pipeline));
+    may_have_committed = result == RELAY_UNKNOWN && can_commit(v);
     return go_on_without(v, may_have_committed ? LOSS_UNKNOWN : LOSS_MEMBER, cause);
 }
 
@@ -316,7 +328,7 @@ struct libsql *libsql_new(struct server *server)
         return NULL;
     }
     l->batons = batons_new(server->dir);
-    l->held_streams = held_streams_new();
+    l->held_streams = held_streams_new(&server->stopping);
     if (l->batons == NULL || l->held_streams == NULL) {
         libsql_free(l);
         return NULL;

@@ -8,7 +8,7 @@
  * Invariants:
  * - A baton is opened, checked against the user, and spent before anything runs.
  * - A transaction can commit only through the newest baton of its stream. So if a request with that baton does not reach the
- *   holder, the transaction is certainly not committed.
+ *   holder, the transaction is certainly not committed, unless the client has sent that baton before.
  *
  * Failure cases:
  * - The holder has died or restarted, or has ended the transaction: the stream goes on here, and its transaction is lost

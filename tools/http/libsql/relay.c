@@ -42,7 +42,7 @@ static bool take(void *user, const char *bytes, size_t size)
 {
     struct call *c = user;
 
-    return spool_add(&c->answer, bytes, size);
+    return spool_add(&c->answer, bytes, size) && !spool_crowds_disk(&c->answer);
 }
 
 static bool is_cancelled(const void *user)

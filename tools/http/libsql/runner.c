@@ -1,5 +1,6 @@
 #include "tools/http/libsql/runner.h"
 
+#include <poll.h>
 #include <stdio.h>
 #include <string.h>
 
@@ -7,12 +8,14 @@
 #include "vfs/util/clock.h"
 
 #define KEPT_ERROR_BYTES_MAX ((size_t)16 << 20)
+#define LOOK_MS 250U /* how often a long pipeline looks whether it is still wanted */
 
 /* A place in the pipeline, between two statements. */
 struct place {
     size_t request, step;
-    bool is_open;         /* the request's result has been begun */
-    struct script script; /* of a sequence */
+    bool is_open;              /* the request's result has been begun */
+    struct script script;      /* of a sequence */
+    size_t n_run, n_committed; /* statements of that sequence; the second up to its last commit */
     struct output_place request_start, out;
     struct stream_state state;
 };
@@ -25,6 +28,7 @@ struct runner {
     bool has_gone_back;
     bool begin_has_failed;
     _Atomic uint64_t deadline_ms;
+    uint64_t next_look_ms;
     size_t kept_error_bytes;
 };
 
@@ -65,7 +69,7 @@ static void settle(struct runner *r)
     r->has_gone_back = false;
     r->settled = present_place(r);
     r->has_settled = true;
-    held_forget_silences(r->x->held);
+    held_renew(r->x->held);
 }
 
 /* ---- a lost transaction ---- */
@@ -171,6 +175,15 @@ static const struct place *place_to_retry(struct runner *r, const struct place *
     return NULL;
 }
 
+/* Fails this statement, and all after it. */
+static void abandon(struct runner *r)
+{
+    execution_roll_back(r->x);
+    failure_set(&r->x->failure, CODE_UNAVAILABLE,
+        "the member is stopping, or the client has gone, so the statement has had no effect. Retry on another member");
+    r->options->refusal = r->x->failure;
+}
+
 static void note_interruption(struct runner *r)
 {
     struct execution *x = r->x;
@@ -182,12 +195,21 @@ static void note_interruption(struct runner *r)
             "--http-statement-timeout",
             (unsigned long long)x->request->server->options.statement_ms);
     } else if (why != INTERRUPTION_NONE) {
-        execution_roll_back(x);
-        failure_set(&x->failure, CODE_UNAVAILABLE,
-            "the member is stopping, or the client has gone, so the statement has had no effect. Retry on another "
-            "member");
-        r->options->refusal = x->failure;
+        abandon(r);
     }
+}
+
+/* The watchdog notices this only during a statement that is slow by itself. */
+static bool is_unwanted(struct runner *r)
+{
+    struct pollfd client = {.fd = r->x->request->socket, .events = POLLRDHUP};
+    uint64_t now_ms = clock_ms();
+
+    if (now_ms < r->next_look_ms) {
+        return false;
+    }
+    r->next_look_ms = now_ms + LOOK_MS;
+    return atomic_load(&r->x->request->server->stopping) || poll(&client, 1, 0) > 0;
 }
 
 /* Decides what follows from x->failure: a retry, or an error that may lose the transaction. */
@@ -228,11 +250,22 @@ static enum verdict run_statement(struct runner *r, struct script *script, const
     if (before.state.loss != LOSS_NONE && dialect_is_rollback(sql)) {
         return pass_rollback(r, script, step);
     }
+
+    /* Its end would free the lock anyway. */
+    if (!r->has_settled && sql_kind(sql) != SQL_END && held_has_overstayed(r->x->held, r->x->session)) {
+        execution_roll_back(r->x);
+        lose(r, LOSS_TIMEOUT, sql);
+    }
     if (!may_run(r, sql)) {
         return FAILED;
     }
-    if (execution_run(r->x, script, step, r->at.step)) {
+    if (is_unwanted(r)) {
+        abandon(r);
+    } else if (execution_run(r->x, script, step, r->at.step)) {
         r->begin_has_failed = false;
+        if (!was_open) {
+            r->x->stream->state.release_can_commit = sql_kind(sql) == SQL_SAVEPOINT;
+        }
         return SUCCEEDED;
     }
     return after_failure(r, &before, sql, was_open);
@@ -296,10 +329,36 @@ static void run_step(struct runner *r, const struct stream_request *batch)
     r->at.step++;
 }
 
+static bool has_just_committed(const struct runner *r, const char *sql)
+{
+    enum sql_kind kind = sql_kind(sql);
+
+    return !execution_is_in_transaction(r->x) && kind != SQL_READ && kind != SQL_ALONE && !dialect_is_rollback(sql);
+}
+
+/* A sequence has one error for all its statements. That must not invite the client to send them all again. */
+static void mark_as_partial(struct failure *f, size_t n_committed)
+{
+    struct failure cause = *f;
+
+    if (failure_invites_retry(f)) {
+        failure_set(f, "PARTLY_COMMITTED",
+            "the sequence has committed up to its statement %zu, so send only the rest again. For that: %s",
+            n_committed, cause.text);
+    }
+}
+
 static void run_sequence(struct runner *r, const struct stream_request *request)
 {
+    const char *sql = r->at.script.sql;
     enum verdict verdict = script_done(&r->at.script) ? SUCCEEDED : run_statement(r, &r->at.script, NULL);
 
+    if (verdict == SUCCEEDED) {
+        r->at.n_run++;
+        r->at.n_committed = has_just_committed(r, sql) ? r->at.n_run : r->at.n_committed;
+    } else if (verdict == FAILED && r->at.n_committed != 0) {
+        mark_as_partial(&r->x->failure, r->at.n_committed);
+    }
     if (verdict != SUCCEEDED || script_done(&r->at.script)) {
         end_request(r, request, verdict);
     }
@@ -349,7 +408,7 @@ static void advance(struct runner *r)
 
 void runner_run(struct execution *x, struct run_options *options)
 {
-    struct runner r = {.x = x, .options = options};
+    struct runner r = {.x = x, .options = options, .next_look_ms = clock_ms() + LOOK_MS};
     struct stream_state *state = &x->stream->state;
 
     x->patience = (struct patience){.server = x->request->server, .session = x->session, .deadline_ms = &r.deadline_ms};
@@ -361,7 +420,5 @@ void runner_run(struct execution *x, struct run_options *options)
         advance(&r);
     }
     x->patience.deadline_ms = NULL;
-
-    /* After an unknown outcome, the client must not be told later that nothing was committed. */
-    state->loss_is_known = state->loss_is_known || r.begin_has_failed || state->loss == LOSS_UNKNOWN;
+    state->loss_is_known = state->loss_is_known || r.begin_has_failed;
 }

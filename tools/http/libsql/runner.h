@@ -16,6 +16,7 @@
  * Failure cases:
  * - The write lock is busy: the statement waits for up to PATIENCE_MS, also in an inherited transaction.
  * - An inherited transaction aborts, or there is no leader for the time of an election: it is lost.
+ * - An inherited transaction has kept another writer waiting for too long (held.h): it is lost, unless it ends now.
  * - BEGIN fails: the transaction counts as lost for the rest of the HTTP request.
  * - The client goes away, or the server stops: the transaction is rolled back, and all further statements fail. */
 #ifndef DUST_TOOLS_HTTP_LIBSQL_RUNNER_H

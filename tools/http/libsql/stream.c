@@ -138,6 +138,11 @@ static struct kept_error look_up(struct sql_stream *s, struct stream_request *re
         } else if (step->item.sql == NULL) {
             return (struct kept_error){"SQL_NOT_FOUND", "this stream has stored no SQL under this sql_id"};
         }
+
+        /* SQLite would stop there, and run "DELETE FROM t" without the WHERE that follows it. */
+        if (strlen(step->item.sql) != step->item.size) {
+            return (struct kept_error){"SQLITE_ERROR", SQL_HAS_NUL};
+        }
     }
     return (struct kept_error){0};
 }

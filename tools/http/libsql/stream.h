@@ -26,6 +26,7 @@ struct stream_state {
     struct change_counts counts;
     enum foreign_keys foreign_keys;
     bool has_transaction, has_temporary_objects;
+    bool release_can_commit; /* the transaction has begun with SAVEPOINT */
 
     /* While it is set, the client takes itself to be in a transaction, so its statements must not run outside one. */
     enum loss loss;

@@ -14,6 +14,8 @@
 #include "tools/http/sql/parsing.h"
 #include "tools/http/util/keywords.h"
 
+#define SQL_HAS_NUL "the SQL contains a NUL character: send such text as a parameter"
+
 enum value_type { VALUE_NULL, VALUE_INTEGER, VALUE_REAL, VALUE_TEXT, VALUE_BLOB };
 
 struct value {

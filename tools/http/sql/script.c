@@ -190,7 +190,7 @@ int script_prepare(struct script *s, struct session *session, sqlite3_stmt **stm
     *stmt = NULL;
     /* SQLite would stop at the NUL, and run "DELETE FROM t" without the WHERE that follows it. */
     if (s->sql == sql_skip_blanks(s->item->sql) && memchr(s->sql, '\0', left) != NULL) {
-        snprintf(error, HTTP_ERROR_MAX, "the SQL contains a NUL character: send such text as a parameter");
+        snprintf(error, HTTP_ERROR_MAX, SQL_HAS_NUL);
         return SQLITE_ERROR;
     }
     *stmt = session_reuse(session, s->sql);
