@@ -154,6 +154,7 @@ endforeach
 
 # The HTTP server's decoders, with the sources that each needs.
 fuzz_http = {'body': ['sql/body', 'sql/parsing', 'util/dates', 'util/json_input', 'util/keywords', 'util/output'],
+  'pipeline': ['libsql/pipeline', 'libsql/stream', 'sql/parsing', 'util/json_input', 'util/keywords', 'util/output'],
   'duration': ['util/duration'], 'endpoint': ['util/endpoint'], 'users': ['core/users', 'util/json_input']}
 foreach name, parts : http_found ? fuzz_http : {}
   fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']

@@ -22,7 +22,7 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size);
 
 #define check(cond) ((cond) ? (void)0 : check_failed(#cond, __FILE__, __LINE__))
 
-static inline void check_failed(const char *cond, const char *file, int line)
+_Noreturn static inline void check_failed(const char *cond, const char *file, int line)
 {
     fprintf(stderr, "%s:%d: this does not hold: %s\n", file, line, cond);
     abort();

@@ -388,6 +388,42 @@ static void http_request_seeds(void)
     text_seeds("body", bodies);
 }
 
+static void pipeline_seeds(void)
+{
+    static const char *const texts[] = {
+        ("0{\"baton\": null, \"requests\": [{\"type\": \"execute\", \"stmt\": {\"sql\": \"SELECT ?, ?, ?, :a\", "
+         "\"want_rows\": false, \"args\": [{\"type\": \"null\"}, {\"type\": \"integer\", \"value\": "
+         "\"-9223372036854775808\"}, {\"type\": \"float\", \"value\": 1.5e-7}], \"named_args\": [{\"name\": "
+         "\":a\", \"value\": {\"type\": \"text\", \"value\": \"a\\u0000\"}}]}}, {\"type\": \"close\"}, {\"type\": "
+         "\"get_autocommit\"}]}"),
+        ("1{\"baton\": \"abc\", \"batch\": {\"steps\": [{\"stmt\": {\"sql\": \"?\", \"args\": [{\"type\": "
+         "\"blob\", \"base64\": \"AP8=\"}, {\"type\": \"blob\", \"base64\": \"AA\"}, {\"type\": \"float\", "
+         "\"value\": -9e999}, {\"type\": \"float\", \"value\": 3}]}}, {\"condition\": {\"type\": \"error\", "
+         "\"step\": 0}, \"stmt\": {\"sql_id\": 7}}]}}"),
+        ("2{\"baton\": \"\", \"requests\": [{\"type\": \"batch\", \"batch\": {\"steps\": [{\"stmt\": {\"sql\": "
+         "\"COMMIT\"}}, {\"condition\": {\"type\": \"or\", \"conds\": [{\"type\": \"not\", \"cond\": {\"type\": "
+         "\"ok\", \"step\": 0}}, {\"type\": \"and\", \"conds\": [{\"type\": \"is_autocommit\"}, {\"type\": "
+         "\"ok\", \"step\": 0}]}]}, \"stmt\": {\"sql\": \"ROLLBACK\"}}]}}]}"),
+        ("s{\"requests\": [{\"type\": \"execute\", \"stmt\": {\"sql\": \"PRAGMA main.cache_size = 10; SELECT "
+         "1\"}}, {\"type\": \"execute\", \"stmt\": {\"sql\": \"pragma A(1)\"}}, {\"type\": \"execute\", \"stmt\": "
+         "{\"sql\": \"PRAGMA b=on\"}}]}"),
+        "4{\"requests\": [{\"type\": \"sequence\", \"sql\": \"DELETE FROM t\\u0000 WHERE a\"}]}",
+        "3{\"batch\": {\"steps\": [{\"condition\": {\"type\": \"ok\", \"step\": 0}, \"stmt\": {\"sql\": \"\"}}]}}",
+        NULL};
+    static const char storing[] =
+        "{\"requests\": [{\"type\": \"store_sql\", \"sql_id\": 1, \"sql\": \"SELECT 1\"}, {\"type\": "
+        "\"store_sql\", \"sql_id\": 2, \"sql\": \"SELECT 22\"}, {\"type\": \"store_sql\", \"sql_id\": 1, "
+        "\"sql\": \"\"}, {\"type\": \"describe\", \"sql_id\": 1}, {\"type\": \"close_sql\", \"sql_id\": 100}, "
+        "{\"type\": \"sequence\", \"sql_id\": 2}]}";
+
+    text_seeds("pipeline", texts);
+    for (const char *selector = "0nb"; *selector != '\0'; selector++) {
+        begin((uint8_t)*selector);
+        add(storing, strlen(storing));
+        save("pipeline");
+    }
+}
+
 static void bundle_seeds(void)
 {
     static const char text[] = "one that is no message, but as long as one is";
@@ -1277,6 +1313,10 @@ static void settings_seeds(void)
         "Basic YW5uOnNlY3JldA==\n[{\"username\": \"ann\", \"password\": \"secret\", \"perms\": [\"query\", \"join\"]}]",
         ("basic Ym9iOg==\n[{\"username\": \"*\", \"perms\": [\"ready\"]}, "
          "{\"username\": \"bob\", \"password\": \"\", \"perms\": null}]"),
+        ("Bearer 0123456789abcdef\n[{\"username\": \"shop\", \"token\": \"0123456789abcdef\", \"perms\": "
+         "[\"execute\"]}]"),
+        ("bearer ann:0123456789abcdef\n[{\"username\": \"ann\", \"password\": \"0123456789abcdef\", \"token\": "
+         "\"fedcba9876543210\", \"perms\": [\"all\"]}, {\"username\": \"bob\", \"token\": \"fedcba9876543211\"}]"),
         NULL};
     static const char data_record[] = "/d\0app\0\0all\0view\0" "4096\0./\n\0/data\n\0/d\n\0/etc/key";
 
@@ -1392,6 +1432,7 @@ int main(int argc, char **argv)
     roster_seeds();
     http_url_seeds();
     http_request_seeds();
+    pipeline_seeds();
     bundle_seeds();
     mark_seeds();
     database_name_seeds();
