@@ -37,6 +37,7 @@ with mock.patch.dict(os.environ, DUST_BUILD=BUILD):
     import everyday
     import flushes
     import hosting
+    import libsql
     import litestream
     import over_http
     import peers
@@ -339,6 +340,25 @@ def test_http_notices_a_lost_row_and_a_failed_request(tmp_path):
         inserts.measure(0.2)
         assert cluster.rows == rows and inserts.samples.failures > 0
         assert "no such table: foo" in inserts.samples.failure
+
+
+@needs_postgres
+def test_libsql_is_compared_with_the_other_routes_and_with_postgres(reachable_path):
+    result = measure(reachable_path, "libsql", "--rtt-ms", 5)
+    assert [len(table) - 1 for table in result["tables"]] == [6, 2]
+    round_trips = {"dust": 1, "PostgreSQL": 4}  # wrk times a request, and pgbench a transaction
+    for system, count in round_trips.items():
+        assert result["measurements"][f"5 ms round trip, 1 client; {system}"]["p50_ms"] > 5 * count
+
+
+def test_libsql_notices_a_transaction_without_its_effect(tmp_path):
+    with contextlib.ExitStack() as stack:
+        cluster = libsql.start_dust(stack, tmp_path)
+        with served.connect(cluster.leader()) as connection:
+            served.request(connection, "/db/execute",
+                           "CREATE TRIGGER lose BEFORE UPDATE ON accounts BEGIN SELECT RAISE(IGNORE); END")
+        with pytest.raises(systems.Failed, match="wrong data"):
+            libsql.Transactions(cluster, cluster.leader(), 2).measure(0.2)
 
 
 def test_first_sample_of_a_system_does_not_count(tmp_path):

@@ -14,6 +14,7 @@ groups (default: transactions and reads):
   leases        writers while every member has a reader, and while one of those members is killed or paused
   django        a Django application under gunicorn on three members, with a 2 ms round trip
   http          inserts and point reads through `dust serve --http`, always on loopback
+  libsql        libSQL's protocol: statements compared with rqlite's API, and transactions with PostgreSQL
   peers         inserts over HTTP into dust, etcd and dqlite
   failover      the pause in commits when the leader is killed
   recovery      how soon writers are back after one fault, compared with etcd
@@ -50,6 +51,7 @@ import databases
 import everyday
 import files
 import leases
+import libsql
 import litestream
 import over_http
 import peers
@@ -94,6 +96,7 @@ GROUPS: dict[str, Callable[[argparse.Namespace, str], Report]] = {
     "leases": leases.measure,
     "django": web.measure,
     "http": over_http.measure,
+    "libsql": libsql.measure,
     "peers": peers.measure,
     "failover": transactions.failover,
     "recovery": recovery.measure,
@@ -176,7 +179,8 @@ def make_parser() -> argparse.ArgumentParser:
         help="run the group 'against' with this other libdust.so, or with a build of this commit")
     add("--static", type=existing_file, metavar="FILE", help="run the group 'static' with this static command")
     add("--rtt-ms", type=between(float, 0, 200), metavar="N",
-        help="the round trip between members, which relays on loopback add (default: as the group says, or none)")
+        help="the round trip between members, which relays on loopback add (default: as the group says, or none); "
+             "for libsql: that between the clients and the server")
     add("--workloads", type=workload_names, metavar="A,B",
         help=f"for transactions and against: some of {', '.join(WORKLOADS)}")
     add("--parts", type=part_names, metavar="A,B",

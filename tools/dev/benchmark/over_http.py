@@ -14,7 +14,22 @@ from workloads import WARM_UP_S, Samples, measure_in_turn
 ROWS = {"Insert, 64 clients": ("insert", 64), "Insert, 1 client": ("insert", 1),
         "Linearizable point read, 64 clients": ("read", 64)}
 LAST_ANSWERS_S = 0.5
+LAST_COMMITS_S = 1.5  # each client may still be waiting for the write lock
 RUNS = itertools.count(1)  # each run inserts its own range of unique numbers
+
+
+def run_wrk(target: str, work: str, first_or_keys: int, clients: int, seconds: float, is_libsql: bool) -> list[str]:
+    """Runs requests.lua, and returns its three lines."""
+    warm_up = min(WARM_UP_S, seconds)
+    threads, last_s = (clients, LAST_COMMITS_S) if work == "transaction" else (1, LAST_ANSWERS_S)
+    wrk = subprocess.run(
+        ["wrk", f"--threads={threads}", f"--connections={clients}", f"--timeout={PATIENCE_S}s",
+         f"--duration={math.ceil(warm_up + seconds + last_s)}s", f"--script={HERE}/requests.lua",
+         f"http://{target}", work, str(warm_up), str(seconds), str(first_or_keys), *["libsql"] * is_libsql],
+        capture_output=True, text=True, check=False)
+    if wrk.returncode != 0 or wrk.stderr:
+        raise Failed(f"wrk has failed: {wrk.stderr}")
+    return wrk.stdout.splitlines()[-3:]
 
 
 @dataclass
@@ -23,21 +38,16 @@ class Requests:
     system: HttpSystem
     work: str
     clients: int
+    is_libsql: bool = False
     samples: Samples = field(default_factory=Samples)
 
     def measure(self, seconds: float) -> None:
-        warm_up = min(WARM_UP_S, seconds)
-        first_or_keys = KEYS if self.work == "read" else next(RUNS) << 32
-        wrk = subprocess.run(
-            ["wrk", "--threads=1", f"--connections={self.clients}", f"--timeout={PATIENCE_S}s",
-             f"--duration={math.ceil(warm_up + seconds + LAST_ANSWERS_S)}s", f"--script={HERE}/requests.lua",
-             f"http://{self.system.leader()}", self.work, str(warm_up), str(seconds), str(first_or_keys)],
-            capture_output=True, text=True, check=False)
-        if wrk.returncode != 0 or wrk.stderr:
-            raise Failed(f"wrk has failed: {wrk.stderr}")
+        inserts = self.work not in ("read", "update")
+        first_or_keys = next(RUNS) << 32 if inserts else KEYS
+        answer = run_wrk(self.system.leader(), self.work, first_or_keys, self.clients, seconds, self.is_libsql)
         self.samples.may_conflict = self.work == "dqlite"  # it does not wait for the write lock
-        done, _, sent = self.samples.add([wrk.stdout.splitlines()[-3:]], seconds)
-        if self.work != "read":
+        done, _, sent = self.samples.add([answer], seconds)
+        if inserts:
             self.system.rows += done
             self.system.errors += sent - done
 

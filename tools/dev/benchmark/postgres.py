@@ -47,14 +47,17 @@ def pipeline(statements: Sequence[str]) -> list[str]:
     return [r"\startpipeline", *lines, r"\endpipeline"] if len(lines) > 1 else lines
 
 
-def script(workload: Workload) -> str:
+def script(workload: Workload, is_interactive: bool = False) -> str:
     """The workload in pgbench's language. A row is locked when it is read only if the new value depends on it.
 
     A transaction is one pipeline, in which the server computes the new value. If the application works on what it has
-    read, the client needs the value, and pgbench cannot take one out of a pipeline. Then only the rest is one."""
+    read, the client needs the value, and pgbench cannot take one out of a pipeline. Then only the rest is one.
+    An interactive client waits for each statement."""
     locks = any("?2" in sql for sql in workload.statements)
     statements = [sql + " FOR UPDATE" * (locks and sql == SELECT) for sql in workload.statements]
-    if WORK in statements:
+    if is_interactive:
+        lines = [sql + (r" \gset" if sql.startswith(SELECT) else ";") for sql in statements]
+    elif WORK in statements:
         at = statements.index(WORK)
         lines = [*pipeline(statements[:at - 1]), statements[at - 1] + r" \gset", WORK, *pipeline(statements[at + 1:])]
     else:
@@ -64,7 +67,7 @@ def script(workload: Workload) -> str:
         lines = [rf"\set round :round + {CLIENTS_MAX}", r"\set id :round + :client_id", *lines]
     text = "\n".join([rf"\set key random(1, {ACCOUNTS})", *lines, ""]).replace("BEGIN IMMEDIATE", "BEGIN")
     text = text.replace("?1", ":key").replace("?3", ":id")
-    return text.replace("?2", ":balance" if WORK in statements else "balance")
+    return text.replace("?2", ":balance" if is_interactive or WORK in statements else "balance")
 
 
 class Postgres(System):
@@ -163,16 +166,18 @@ class Pgbench:
     system: Postgres
     workload: Workload
     writers: int
+    relay: str = ""  # the address of one that leads to the primary; the clients behind it are interactive
     samples: Samples = field(default_factory=Samples)
 
     def _run(self, seconds: float) -> list[tuple[int, int]]:
         """The start and the end of each commit, in µs."""
         folder = Path(self.system.dir)
-        (folder / "script.sql").write_text(script(self.workload))
+        (folder / "script.sql").write_text(script(self.workload, is_interactive=bool(self.relay)))
         (folder / "script.sql").chmod(0o644)
         threads = min(self.writers, len(os.sched_getaffinity(0)))
+        port = self.relay.rpartition(":")[2] or self.system.ports[0]
         self.system.run("pgbench", "--no-vacuum", "--protocol=prepared", "--file=script.sql", "--log",
-                        f"--port={self.system.ports[0]}", f"--client={self.writers}", f"--jobs={threads}",
+                        f"--port={port}", f"--client={self.writers}", f"--jobs={threads}",
                         f"--time={math.ceil(seconds + CONNECT_S)}", f"--define=round={next(SEEDS) << 32}")
         times = []
         for log in folder.glob("pgbench_log.*"):

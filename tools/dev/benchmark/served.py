@@ -94,6 +94,13 @@ class Served(HttpSystem):
         sql = "SELECT dust_role() = 'leader'"
         return str(until("a leader", lambda: next((t for t in self.targets if value(t, sql, "none")), None)))
 
+    def on_each(self, sql: str) -> list[str]:
+        rows = []
+        for target in self.targets:
+            with connect(target) as connection:
+                rows += request(connection, "/db/query?level=linearizable", sql)["values"]
+        return ["|".join(map(str, row)) for row in rows]
+
     def count(self) -> list[int]:
         """The rows in foo, on each member. A linearizable read waits until the member has everything,
         and then reads the member's own copy."""
