@@ -13,6 +13,8 @@ from cluster import wait_until
 from hrana import (CLOSE, GET_AUTOCOMMIT, Failure, Stream, atomic, batch, execute, ok, response_of, rows_of, sequence,
                    statement, step)
 
+pytestmark = pytest.mark.rest
+
 FAMILY = """CREATE TABLE parent(id INTEGER PRIMARY KEY, name);
 CREATE TABLE child(parent REFERENCES parent {action});
 INSERT INTO parent VALUES (1, 'a'); INSERT INTO child VALUES (1)"""

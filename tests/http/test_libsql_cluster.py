@@ -136,12 +136,14 @@ def test_nothing_runs_outside_a_transaction_whose_member_hangs_at_a_release(serv
 
 def test_a_member_that_hangs_is_given_up(servers):
     a, b, c = servers
-    free, reading, committing = Stream(b), Stream(b), Stream(b)
+    free, reading, read_only, committing = Stream(b), Stream(b), Stream(b), Stream(b)
+    read_only.run("BEGIN READONLY")
     free.run("SELECT 1")
     reading.run("BEGIN")
     committing.ask(sequence("BEGIN IMMEDIATE; INSERT INTO t VALUES (2)"))
     b.freeze()
     assert reading.on(c).fails("INSERT INTO t VALUES (3)").code == "TRANSACTION_LOST"
+    assert read_only.on(c).fails("COMMIT").code == "TRANSACTION_LOST"
     assert committing.on(a).fails("COMMIT").code == "OUTCOME_UNKNOWN"
     assert free.on(c).run("INSERT INTO t VALUES (4)")["affected_row_count"] == 1
 

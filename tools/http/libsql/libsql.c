@@ -91,17 +91,19 @@ static bool open_baton(struct visit *v)
                "each baton once");
 }
 
-/* Decides whether a statement in this text could commit. *is_open is cleared at a ROLLBACK, after which a write would. */
+/* Decides whether a statement in this text could commit a write. *is_open is cleared at the transaction's end, after which any write would. */
 static bool text_can_commit(const struct visit *v, const char *sql, bool is_sequence, bool *is_open)
 {
     const char *commits = v->stream.state.release_can_commit ? "COMMIT END RELEASE" : "COMMIT END";
 
     /* The END of a trigger's body can pass for a commit only in a sequence, where it errs on the safe side. */
     for (; *sql != '\0'; sql = is_sequence ? sql_next_statement(sql) : "") {
-        if (SQL_BEGINS_WITH(sql, commits) || (!*is_open && !SQL_BEGINS_WITH(sql, "SELECT"))) {
+        bool is_commit = SQL_BEGINS_WITH(sql, commits);
+
+        if ((is_commit && !v->stream.state.is_read_only) || (!*is_open && !SQL_BEGINS_WITH(sql, "SELECT"))) {
             return true;
         }
-        *is_open = *is_open && !dialect_is_rollback(sql);
+        *is_open = *is_open && !is_commit && !dialect_is_rollback(sql);
     }
     return false;
 }

@@ -265,6 +265,7 @@ static enum verdict run_statement(struct runner *r, struct script *script, const
         r->begin_has_failed = false;
         if (!was_open) {
             r->x->stream->state.release_can_commit = sql_kind(sql) == SQL_SAVEPOINT;
+            r->x->stream->state.is_read_only = dialect_begins_read_only(sql);
         }
         return SUCCEEDED;
     }

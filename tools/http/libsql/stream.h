@@ -27,6 +27,7 @@ struct stream_state {
     enum foreign_keys foreign_keys;
     bool has_transaction, has_temporary_objects;
     bool release_can_commit; /* the transaction has begun with SAVEPOINT */
+    bool is_read_only;       /* or with READONLY */
 
     /* While it is set, the client takes itself to be in a transaction, so its statements must not run outside one. */
     enum loss loss;
