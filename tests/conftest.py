@@ -23,18 +23,9 @@ CLONE_NEWNET = 0x40000000
 
 def pytest_sessionstart(session):
     if not os.path.exists(harness.LIB) and not session.config.option.collectonly:
-        raise pytest.UsageError(f"{harness.LIB} does not exist. Build first, with ./tools/check, and then set "
-                                "DUST_LIB=build-assert/libdust.so. tests/README.md has the details.")
+        raise pytest.UsageError(f"{harness.LIB} does not exist. Build first, with ./tools/check")
     if not hasattr(sqlite3.Connection, "enable_load_extension"):
         raise pytest.UsageError(f"{sys.executable} cannot load SQLite extensions. Run {harness.PYTHON} -m pytest.")
-
-
-def pytest_configure(config):
-    config.addinivalue_line("markers", "sanitize: part of what runs on the sanitizer builds")
-    config.addinivalue_line("markers", "quiet: loads the machine or needs it quiet, so it runs after the other tests")
-    config.addinivalue_line("markers", "disk: the box must not be on a tmpfs")
-    config.addinivalue_line("markers", "xdist_group: as in pytest-xdist, which need not be installed")
-    config.addinivalue_line("markers", "other_users: the box must be in a folder that other users can reach")
 
 
 def pytest_collection_modifyitems(items):

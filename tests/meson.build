@@ -2,6 +2,16 @@
 # The Python suites need the packages and downloads of tools/check, so only their programs are built here.
 cmocka = dependency('cmocka')
 
+# A test is a whole program, so a sanitizer's reports go to its output, and leaks count.
+add_test_setup('default', is_default: true, env: {
+  'CMOCKA_MESSAGE_OUTPUT': 'TAP',
+  'ASAN_OPTIONS': 'exitcode=66',
+  'UBSAN_OPTIONS': 'print_stacktrace=1:halt_on_error=1:exitcode=66',
+  'LSAN_OPTIONS': 'suppressions=' + meson.current_source_dir() / 'lsan.supp',
+  'TSAN_OPTIONS': 'exitcode=66:second_deadlock_stack=1:history_size=4:suppressions=' + meson.current_source_dir() / 'tsan.supp',
+  'MALLOC_PERTURB_': '0', # meson then leaves malloc alone, which the simulation relies on for its speed and its traces
+})
+
 # Each is unit/LAYER/test_NAME.c. Those in unit_wrapped replace some functions at link time.
 unit = {
   'vfs': [

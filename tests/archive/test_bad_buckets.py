@@ -1,4 +1,6 @@
 """Seeds of bad_buckets.py."""
+import pytest
+
 import bad_buckets
 import seeds
 
@@ -14,6 +16,7 @@ def test_a_few_runs():
     check(range(bad_buckets.STORIES.index(bad_buckets.rolled_back), 10 * step, step))
 
 
+@pytest.mark.soak(reason="It repeats test_a_few_runs with more seeds, for four minutes.")
 def test_five_hundred_runs():
     first = seeds.draw()
     check(range(first, first + 500))

@@ -180,6 +180,7 @@ def test_the_header_is_as_the_manual_says_and_a_newer_format_is_refused(box, url
     assert "format 3" in refused("verify", url) and "Upgrade dust" in not_restored(box, url)
 
 
+@pytest.mark.short
 def test_archives_of_format_1_stay_readable(box):
     with tarfile.open(Path(__file__).with_name("format-1.tar.gz")) as packed:
         packed.extractall(box.dir)

@@ -70,6 +70,7 @@ def test_an_object_that_is_always_cut_is_not_called_damaged(box, fake_s3):
     assert "was cut" in said and "--force" not in said
 
 
+@pytest.mark.second
 def test_a_listing_that_takes_longer_than_the_first_time_out(box, fake_s3):
     filled(box, 1)
     fake_s3.before_listing = lambda query: query["prefix"].endswith("/log/") and time.sleep(12)

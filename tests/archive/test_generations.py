@@ -29,6 +29,7 @@ def lost(box, url):
     return a.path
 
 
+@pytest.mark.short("recover")
 @pytest.mark.parametrize("way", ["restore --bind", "restore and rename", "restore twice", "recover", "recover twice",
                                  "failed start"])
 def test_what_comes_from_the_archive_or_its_cluster_continues_it(box, url, lost, way):

@@ -75,6 +75,7 @@ def with_a_commit_in_an_outage(box, s3, form):
 ENDINGS = [("serve", "signal"), ("archive", "signal"), *itertools.product(RUN_FLAGS, ["signal", "exit"])]
 
 
+@pytest.mark.short("run-exit")
 @pytest.mark.parametrize("form, ending", ENDINGS)
 def test_the_last_upload_outlasts_a_short_outage(box, fake_s3, form, ending):
     process, outage = with_a_commit_in_an_outage(box, fake_s3, form)

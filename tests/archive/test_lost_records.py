@@ -53,6 +53,7 @@ def test_a_generation_is_found_without_any_object_in_clusters(box, url):
     assert objects(url, "clusters") == ["clusters/0002"] and values(box, url) == [1, 2]
 
 
+@pytest.mark.second
 def test_also_on_a_real_server(box, real_s3):
     url, env = "s3://backups/p", real_s3.env
     second_generation(box, url)

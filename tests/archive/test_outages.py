@@ -171,6 +171,7 @@ def test_a_full_target_is_logged_once_by_each_member(box, fake_s3):
         assert process.says("working again").log().count("working again") == 1
 
 
+@pytest.mark.long
 def test_an_idle_archive_makes_no_requests_within_a_minute(box, fake_s3):
     a, busy = table_member(box), table_member(box, "busy")
     for member, url in ((a, URL), (busy, "s3://b/busy")):

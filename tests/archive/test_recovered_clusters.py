@@ -134,6 +134,7 @@ def test_without_an_archive_the_cluster_can_go_on_in_it_later(box, url, how):
     assert_goes_on_in_archive(box, url, root)
 
 
+@pytest.mark.short
 def test_dust_start_takes_all_of_them(box, url):
     root = recovered(box, url, "app.db")
     dust("start", root + "/", "--bind", address())

@@ -16,6 +16,7 @@ S3 = "s3://b/p"
 START_UP = "CREATE TABLE IF NOT EXISTS t(x); SELECT count(*) FROM t"
 
 
+@pytest.mark.short("1")
 @pytest.mark.parametrize("n", [1, 3])
 def test_a_lost_cluster_comes_back_and_goes_on_archiving(box, url, n):
     site = site_with_data(box, url, n)
@@ -126,6 +127,7 @@ def lost_site(box, url, n=1):
     return site
 
 
+@pytest.mark.short("True-True-1")
 @pytest.mark.parametrize("n", [1, 3])
 @pytest.mark.parametrize("loads_first", [True, False])
 @pytest.mark.parametrize("is_member", [True, False])
@@ -236,6 +238,7 @@ def run(site, url, sql, *flags, env=None):
                    site.paths[0], sql, env=env)
 
 
+@pytest.mark.short
 def test_dust_run_restores_and_archives(box, url):
     site = RestoringSite(box, url)
     for value in (1, 2, 3):

@@ -70,6 +70,7 @@ def small(box, url):
     return a
 
 
+@pytest.mark.short
 def test_before_names_the_transaction_that_it_undoes(box, url, small):
     said = dust("restore", url, box.path("new.db"), "--before", "delete from T /* äRGER")
     last_kept, mistake = history(url)[2:4]
@@ -81,6 +82,7 @@ def test_before_names_the_transaction_that_it_undoes(box, url, small):
     assert "no transaction in the archive contains" in not_restored(box, url, "--before", "DROP")
 
 
+@pytest.mark.short
 def test_before_finds_a_statement_that_sqlite_had_to_prepare_again(box, url, small):
     small.open(small.path, conn="other")
     small.sql("CREATE TABLE migration(x)", conn="other")

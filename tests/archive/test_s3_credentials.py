@@ -138,6 +138,7 @@ def test_fixed_keys_come_before_what_a_platform_offers(issuer, use):
     assert signer(issuer) == "fixed" and issuer.requests == []
 
 
+@pytest.mark.short
 def test_the_instance_role_is_used_only_on_request(issuer):
     assert "credential_source=Ec2InstanceMetadata" in failure()
     asking = URL + "?credential_source=Ec2InstanceMetadata"

@@ -91,6 +91,7 @@ def test_a_server_may_refuse_conditional_writes_in_several_ways(box, fake_s3, re
     assert values(box, URL) == [0]
 
 
+@pytest.mark.short
 def test_any_prefix_is_signed_correctly(box, fake_s3):
     fake_s3.accounts, url = {"id": ("secret", None)}, "s3://b/a+b c/ü%25&=~*'%3F"
     archive_of(box, PAGE + 1, url)

@@ -80,6 +80,7 @@ def test_a_standby_takes_over_from_an_archiver_whose_member_lives(box, url):
     assert wait_for_state(first, url, "stopped")["lag_ms"] > 0
 
 
+@pytest.mark.short("honoured")
 @pytest.mark.parametrize("conditions", ["honoured", "ignored", "refused"])
 def test_a_race_does_no_harm(box, fake_s3, conditions):
     """The uploader's object is held up until a standby has written one of the same name, with more in it."""

@@ -8,6 +8,8 @@ import worst_days
 from backups import clock
 from cluster import PYTHON, SLOW
 
+pytestmark = pytest.mark.second
+
 
 def run_ten(first):
     clock("+0")  # skips the test without libfaketime
@@ -17,10 +19,12 @@ def run_ten(first):
     assert done.stdout == "10 sequences, 0 violations\n", done.stdout + done.stderr
 
 
+@pytest.mark.long
 def test_ten_sequences():
     run_ten(1)
 
 
+@pytest.mark.soak(reason="It repeats test_ten_sequences with more seeds, for three minutes of processor time.")
 @pytest.mark.parametrize("first", range(11, 51, 10))
 def test_forty_more_sequences(first):
     run_ten(first)

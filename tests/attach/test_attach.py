@@ -738,6 +738,7 @@ def test_one_that_stands_still(box):
     assert a.sql("SELECT * FROM t") == [("after",)]
 
 
+@pytest.mark.long
 def test_host_that_stands_still(box):
     """Who asks it has its answer in time: that there is none."""
     a = box.member("a").create()

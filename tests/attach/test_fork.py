@@ -30,6 +30,7 @@ def value(m):
     return m.one("SELECT n FROM counter WHERE id = 0")
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("how", ["own", "inherited", "middle"])
 @pytest.mark.parametrize("parent", ["hosts", "attached"])
 def test_workers(box, parent, how):

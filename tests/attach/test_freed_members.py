@@ -113,6 +113,8 @@ def test_a_suite_with_a_member_for_each_test(box, folder, port, how):
     p.has_nothing_left()
 
 
+@pytest.mark.second
+@pytest.mark.long
 def test_a_thousand_members(box):
     home = box.path("home")
     p = Program(box, env={"XDG_STATE_HOME": home})

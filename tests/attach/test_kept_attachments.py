@@ -72,6 +72,7 @@ def test_the_next_open_reuses_it(host, client):
     wait_until("an open that attaches nothing", is_reused)
 
 
+@pytest.mark.second
 def test_it_ends_by_itself(host, client):
     client.open(host.file("first.db"))  # so the reaper has no other work
     values(client)
@@ -140,6 +141,7 @@ def test_a_deleted_member_gives_up_its_port(box, host, client):
     assert client.once("added.db", "SELECT * FROM sqlite_master") == []
 
 
+@pytest.mark.second
 def test_it_does_not_follow_to_the_next_host(host, client):
     def has_ended():
         now = set(stores(client, "added.db"))
@@ -198,6 +200,7 @@ for worker in workers:
     assert values(host) == ["saved"] + ["done"] * 4
 
 
+@pytest.mark.second
 def test_its_end_does_not_release_the_lock_of_a_process_that_has_taken_over(host, client):
     client.open(host.file("first.db"))
     values(client)

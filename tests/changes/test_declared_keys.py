@@ -4,6 +4,8 @@ import json
 import os
 import sqlite3
 
+import pytest
+
 from archived import Archived
 from feeds import Node, changes
 
@@ -17,6 +19,7 @@ REBUILD = ("CREATE TABLE new(id TEXT PRIMARY KEY, name NOT NULL); INSERT INTO ne
 REUSE = "DELETE FROM users WHERE id = 'u3'; INSERT INTO users(id, name) VALUES('u4', 'Di')"
 
 
+@pytest.mark.short
 def test_a_consumer_by_id_ends_with_the_rows_of_the_table(box):
     a = Node(box, "a")
     a.script(f"{USERS} BEGIN; {REUSE}; COMMIT; BEGIN; {REBUILD}; COMMIT; UPDATE users SET name = 'B' WHERE id = 'u2'")

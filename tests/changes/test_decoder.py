@@ -148,6 +148,7 @@ def check_random_transactions(parent: Path, seed: int, count: int) -> collection
     return writer.done
 
 
+@pytest.mark.long
 @pytest.mark.sanitize
 def test_a_sample_of_random_transactions(tmp_path: Path) -> None:
     done = sum((check_random_transactions(tmp_path, seed, 90) for seed in range(1000, 1009)), collections.Counter())
@@ -165,10 +166,13 @@ def check_1000_random_transactions(tmp_path: Path, first_seed: int) -> None:
     assert done["row_changes"] > done["transactions"] and (all(counts.values()) or is_sanitized)
 
 
+@pytest.mark.long
 def test_1000_random_transactions(tmp_path: Path) -> None:
     check_1000_random_transactions(tmp_path, 0)
 
 
+@pytest.mark.soak(
+    reason="It repeats test_1000_random_transactions with more seeds, for eight minutes of processor time.")
 @pytest.mark.parametrize("first_seed", range(4, 80, 4))
 def test_19000_more_random_transactions(tmp_path: Path, first_seed: int) -> None:
     check_1000_random_transactions(tmp_path, first_seed)

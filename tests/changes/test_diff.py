@@ -20,6 +20,7 @@ MIXED = ("DELETE FROM orders WHERE id = 1; UPDATE orders SET item = 'it''s' WHER
          "INSERT INTO notes VALUES(x'00ff'); CREATE INDEX by_item ON orders(item)")
 
 
+@pytest.mark.short
 def test_the_summary_the_rows_and_json(box):
     a = Archived(box, SHOP)
     index = a.commit(MIXED)

@@ -22,6 +22,7 @@ def refusal(status, path, *flags):
     return p.stderr
 
 
+@pytest.mark.short
 def test_an_event_is_as_the_manual_shows_it(box):
     page = (ROOT / "docs" / "changes.md").read_text()
     shown = json.loads(next(b.text for b in blocks(page) if b.heading == "Events"))
@@ -45,6 +46,7 @@ def test_only_committed_transactions_are_events(box):
     assert [[c["after"]["body"] for c in e["changes"]] for e in changes(a.path, "--after", index)] == [["kept"]]
 
 
+@pytest.mark.short
 def test_all_members_have_the_same_events(box):
     nodes = cluster_of(box)
     nodes[0].script(SCHEMA)

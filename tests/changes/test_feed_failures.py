@@ -12,6 +12,7 @@ from feeds import SCHEMA, Copy, Follower, Node, attempt_changes, changes, cluste
 LAST = "INSERT INTO tags VALUES(hex(randomblob(8)), 0)"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("databases", [["app.db"], ["app.db", "other.db"]], ids=["file", "directory"])
 def test_a_consumer_moves_between_members_that_are_killed(box, databases):
     rng = random.Random(41)

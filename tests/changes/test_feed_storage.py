@@ -1,8 +1,12 @@
 """The feed and the webhook report a virtual table's storage as a change of that table, without its bytes."""
 import contextlib
 
+import pytest
+
 from feeds import Node, changes
 from receiver import Receiver
+
+pytestmark = pytest.mark.rest
 
 # What sqlite-vec 0.1.9 makes, so that the tests need no extension.
 VECTORS = """

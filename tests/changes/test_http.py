@@ -36,6 +36,7 @@ def assert_is_temporary(server, why, path="/changes"):
     assert_is_retry(server.get(path, headers=ACCEPT), why)
 
 
+@pytest.mark.short
 def test_a_stream_gives_each_transaction_and_goes_on_from_any_id(box):
     server = feeding_server(box)
     stream = with_tables(server)
@@ -144,6 +145,7 @@ def test_the_guards_against_web_pages_apply(box):
     assert "Last-Event-ID" in ", ".join(preflight.headers.get_all("Access-Control-Allow-Headers"))
 
 
+@pytest.mark.short
 def test_a_stream_needs_the_permission_for_as_long_as_it_lasts(box):
     def grant(**permissions):
         Path(box.path("users.json")).write_text(json.dumps(

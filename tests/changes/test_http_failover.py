@@ -6,6 +6,8 @@ import random
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
+import pytest
+
 from cluster import wait_until
 from event_streams import ACCEPT, Broken, Stream, await_feed, feeding_cluster
 
@@ -94,6 +96,7 @@ def commit(member, sql):
                r.status == 200, 60)
 
 
+@pytest.mark.long
 def test_a_consumer_rebuilds_the_database_while_members_are_killed(box):
     members = feeding_cluster(box)
     members[0].execute(*SCHEMA)

@@ -23,6 +23,7 @@ def counts_of_diff(url, index, table):
     return found and (index, *map(int, found.groups()))
 
 
+@pytest.mark.short
 def test_only_the_transactions_that_changed_the_table_are_listed(box):
     a = Archived(box, "CREATE TABLE orders(id INTEGER PRIMARY KEY, item); CREATE TABLE orders_content(x)")
     filled = a.commit("INSERT INTO orders VALUES(1, 'a'), (2, 'b'), (3, 'c')")

@@ -150,6 +150,7 @@ def test_the_list_of_conflicts_is_bounded(box):
     assert said.count("has been changed since") == 20 and "and 80 more" in said and "100 conflicts" in said
 
 
+@pytest.mark.short
 def test_a_unique_index_that_no_longer_fits(box):
     a = Archived(box, "CREATE TABLE t(x); CREATE UNIQUE INDEX one ON t(x)")
     index = a.commit("DROP INDEX one")
@@ -221,6 +222,7 @@ def check_indexes(a, word, rowids):
                      f"INSERT INTO {t}({t}) VALUES('integrity-check')")
 
 
+@pytest.mark.short
 def test_full_text_indexes_are_right_afterwards(box):
     a = Archived(box, SEARCH)
     index = a.commit("DELETE FROM posts WHERE id < 3; INSERT INTO posts VALUES(4, 'red wrong'); "

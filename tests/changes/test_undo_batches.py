@@ -17,6 +17,7 @@ def archived_server(box, *flags):
     return server, url
 
 
+@pytest.mark.short("text")
 @pytest.mark.parametrize("statements", ["text", "off"])
 def test_queued_requests(box, statements):
     server, url = archived_server(box, "--statements", statements)

@@ -94,6 +94,7 @@ def test_a_delete_of_10000_rows_with_cascades_is_undone_under_writers(box):
         assert m.sql("PRAGMA integrity_check") == [("ok",)]
 
 
+@pytest.mark.long
 def test_several_databases_and_transactions_of_several_chunks(box):
     a, b = directories(box, 2)
     url, first, second = "file://" + box.path("archive"), a.file("first.db"), a.file("second.db")

@@ -59,6 +59,7 @@ def test_rows_that_a_script_has_put_back_are_not_inserted_again(box):
     assert a.member.sql("SELECT text FROM notes") == [("has its rowid",), ("lost",)]
 
 
+@pytest.mark.short
 def test_only_one_table(box):
     a = Archived(box, SHOP)
     before, start = a.member.sql("SELECT * FROM orders"), a.member.index()

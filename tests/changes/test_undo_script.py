@@ -103,6 +103,7 @@ def test_a_definition_that_no_script_can_give_is_refused(tmp_path):
     assert f.drive("apply", f.live).returncode == 0 and everything(f.live) == everything(f.before)
 
 
+@pytest.mark.short
 def test_rows_are_found_after_a_rebuild_and_their_index_is_right(tmp_path):
     f = Files(tmp_path, USERS + "CREATE VIRTUAL TABLE s USING fts5(name, content=t); "
                                 "INSERT INTO s(s) VALUES('rebuild')")

@@ -29,6 +29,7 @@ def sender(box, url, *flags, **args):
     return node
 
 
+@pytest.mark.short
 def test_the_form_is_that_of_rqlite(box, receiver):
     node = sender(box, receiver.url)
     began_ms = time.time() * 1000
@@ -198,6 +199,7 @@ def test_a_merged_event_is_reported(box, receiver):
     node.serve.says("misses transactions")
 
 
+@pytest.mark.short
 def test_secrets_in_the_url_are_sent_and_never_shown(box, receiver):
     receiver.answer = lambda request: 401 if len(receiver.requests) == 1 else 200
     url = receiver.origin.replace("//", "//hidden-user:hidden%40word@") + "/hidden-path?key=hidden-key"

@@ -208,6 +208,7 @@ for line in sys.stdin:
     assert follower.sql("SELECT token FROM dust_locks WHERE name = 'app'") == token and run.end() == 0
 
 
+@pytest.mark.long
 def test_a_receiver_rebuilds_the_database_while_members_are_killed_and_paused(box, receiver):
     rng = random.Random(41)
     receiver.answer = lambda request: receiver.hold(request, rng.choices([200, 503, None], [60, 1, 1])[0], 0.005)

@@ -100,6 +100,7 @@ def test_a_receiver_that_takes_only_whole_indexes_is_told_of_the_split(box, rece
             if "error" not in event] == list(range(1, 202))
 
 
+@pytest.mark.short
 def test_a_row_that_is_too_large_is_named_and_left_out(box, receiver):
     receiver.answer = lambda request: 413 if request.size > 50_000 else 200
     node = sender(box, receiver)

@@ -77,6 +77,7 @@ def test_a_killed_feed_and_webhook_are_findings(box, receiver):
     assert not node.sql("SELECT * FROM dust_feeds")
 
 
+@pytest.mark.short
 def test_the_receiver_is_told_of_dropped_and_renamed_databases(box, receiver):
     node = Node(box, "a", "--webhook", receiver.url, serves_directory=True)
     os.mkdir(node.file("acme"))

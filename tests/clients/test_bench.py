@@ -93,6 +93,7 @@ def reachable_path():
         yield Path(folder)
 
 
+@pytest.mark.long
 @needs_postgres
 def test_transactions_fill_the_page_and_draw_the_chart(reachable_path):
     names = "pgbench,pgbench-speculative,busy,busy-auto"
@@ -197,6 +198,7 @@ def test_disk_space_counts_each_deleted_file_once(tmp_path):
     assert mebibytes() == 3
 
 
+@pytest.mark.long
 def test_uploads(tmp_path):
     result = measure(tmp_path, "uploads", "--megabytes", 1, "--databases", 20)
     assert [len(table) for table in result["tables"]] == [4, 4]
@@ -314,6 +316,7 @@ def test_a_write_that_the_members_lack_stops_the_applications(reachable_path):
             site.check()
 
 
+@pytest.mark.long
 def test_django_sees_no_locked_database_with_immediate_transactions(tmp_path):
     immediate = measure(tmp_path, "django")["measurements"]["dust, `transactions=immediate`; Django"]
     assert immediate["requests"] > 0

@@ -31,6 +31,7 @@ def test_example(reader):
     reader.check_example("C", "from C")
 
 
+@pytest.mark.long
 def test_example_with_the_amalgamation(amalgamation, reader):
     reader.follow("C")
     for name in ("sqlite3.c", "sqlite3.h"):

@@ -3,11 +3,14 @@ import json
 import os
 import sqlite3
 
+import pytest
+
 import better_sqlite3
 from cluster import LIB, PYTHON, ROOT
 from npm import output_of
 
 
+@pytest.mark.long
 def test_interleaved_transactions_are_serializable(tmp_path):
     source = better_sqlite3.node_modules() / "better-sqlite3/deps/sqlite3/sqlite3.c"
     features = ["-DSQLITE_ENABLE_" + name for name in ("FTS5", "RTREE", "COLUMN_METADATA")]

@@ -22,11 +22,13 @@ EXAMPLES = {
 }
 
 
+@pytest.mark.short("shell", "python", "php-sqlite3", "php-pdo", "perl")
 @pytest.mark.parametrize("client", EXAMPLES)
 def test_example(reader, client):
     reader.check_example(*EXAMPLES[client])
 
 
+@pytest.mark.short
 def test_every_example_on_the_page_is_run():
     elsewhere = {"C", "With the amalgamation", "Node.js", "Start a cluster", "Clean up"}
     tested = {heading for heading, _ in EXAMPLES.values()} | elsewhere

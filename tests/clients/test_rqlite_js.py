@@ -66,6 +66,7 @@ def site(request, box, node_modules):
     return ServedCluster(box, node_modules, with_users=request.param)
 
 
+@pytest.mark.long
 def test_writes_and_reads_through_a_follower(site):
     for scenario in "status", "writes", "parameters", "levels", "transactions":
         site.run(scenario)

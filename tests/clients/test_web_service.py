@@ -129,6 +129,7 @@ def site(box, language):
         yield site
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("language", ["javascript", "python"])
 def test_no_order_is_lost_or_applied_twice(site, language):
     with contextlib.closing(Clients(site)) as clients:

@@ -34,6 +34,7 @@ def snapshot(*paths):
     return d
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("query, word", [
     ("vfs=dust&bind=127.0.0.1:%d&bnid=x", "bnid"),
     ("vfs=dust&bindd=127.0.0.1:%d", "bindd"),
@@ -101,6 +102,7 @@ def test_addresses(box, addr):
     assert w.one("SELECT count(*) FROM t") == 1
 
 
+@pytest.mark.short
 def test_address_in_use(box):
     w = box.worker()
     with socket.socket() as s:
@@ -156,6 +158,7 @@ def test_start_twice_and_without_a_file(box):
     assert w.one("SELECT count(*) FROM t") == 1
 
 
+@pytest.mark.long
 def test_join_nobody_itself_and_a_stranger(box):
     w = box.worker()
     path = box.path("x.db")

@@ -45,6 +45,7 @@ def program(box, request):
     return run
 
 
+@pytest.mark.short("follower-begin")
 @pytest.mark.parametrize("write", ["INSERT INTO t VALUES('waiter')",
                                    "BEGIN IMMEDIATE; INSERT INTO t VALUES('waiter'); COMMIT"], ids=["alone", "begin"])
 def test_the_holder_goes_on_in_the_handler(program, write):

@@ -14,6 +14,7 @@ def three(request, box):
     return box.cluster(3, trace=request.param == "no hook")
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_everything_that_is_not_deterministic(box, three):
     a, b, c = three
@@ -28,6 +29,7 @@ def test_everything_that_is_not_deterministic(box, three):
     assert len({r[1] for r in next(iter(rows))}) == 10
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_triggers_savepoints_alter_vacuum(box, three):
     a, b, c = three

@@ -126,6 +126,7 @@ def test_two_processes_of_one_folder(box):
     still_well(box, a, b, c)
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_old_backup_of_a_folder(box):
     a, b, c = three(box)

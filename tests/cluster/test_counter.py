@@ -7,6 +7,7 @@ import pytest
 from cluster import scaled
 
 
+@pytest.mark.short("3-hook")
 @pytest.mark.sanitize
 @pytest.mark.parametrize("hook", ["hook", "no hook"])
 @pytest.mark.parametrize("n", [2, 3])

@@ -66,6 +66,7 @@ def repaired(m):
     wait_until("it is repaired", again, 40, every=0.1)
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 @pytest.mark.parametrize("where", ["follower", "leader"])
 def test_in_the_file(box, where):

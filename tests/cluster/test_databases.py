@@ -36,6 +36,7 @@ def content(path):
         return f.read()
 
 
+@pytest.mark.short
 def test_a_new_database_appears_on_all_members_and_keeps_its_own_data(box):
     a, b, c = directories(box)
     fill(b, "queue.db", "q")
@@ -98,6 +99,7 @@ def test_an_existing_file_is_imported(box, mode, rows):
     assert c.once("old.db", "PRAGMA integrity_check") == [("ok",)]
 
 
+@pytest.mark.short
 def test_a_copy_of_a_database_is_imported_as_another(box):
     a, b = directories(box, 2)
     fill(a, "template.db", 1)
@@ -181,6 +183,7 @@ def test_of_two_imports_of_one_name_one_wins_and_the_other_file_stays(box):
     assert len(losers) == 1
 
 
+@pytest.mark.short
 def test_a_dropped_database_is_set_aside_everywhere_and_its_name_is_free(box):
     a, b, c = directories(box)
     fill(a, "x.db", "old")
@@ -231,6 +234,7 @@ def test_a_member_that_joins_later_gets_every_database(box):
     assert [plain(b.file("%d.db" % i), "SELECT x FROM t") for i in range(70)] == [[(i,)] for i in range(70)]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("has_content", [False, True])
 def test_a_member_that_opens_another_file_first_joins_with_the_right_one(box, has_content):
     a, = directories(box, 1)
@@ -255,6 +259,7 @@ def test_patterns_may_span_directories(box):
     assert values(b, "storage/tenants/1.db") == [1]
 
 
+@pytest.mark.short
 def test_a_link_below_the_root_is_not_followed(box):
     a, b = directories(box, 2)
     os.mkdir(box.path("elsewhere"))
@@ -403,6 +408,7 @@ def test_a_corrupt_page_is_repaired_and_stops_no_other_database(box):
     assert a.one("SELECT dust_role()") == "leader"
 
 
+@pytest.mark.short
 def test_a_client_process_takes_over_with_its_open_databases(box):
     a, b, c = directories(box)
     clients = [box.worker("client%d" % i, env=a.env) for i in range(2)]

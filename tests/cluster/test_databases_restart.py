@@ -8,6 +8,8 @@ import pytest
 from cluster import Box, Worker, plain, wait_until
 from directories import Directory, agree, directories
 
+pytestmark = pytest.mark.second
+
 
 def fill(site: Directory, name: str, value: str) -> int:
     """Returns the database's id."""

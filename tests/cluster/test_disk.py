@@ -334,6 +334,7 @@ def test_begun_anew_while_its_first_pages_are_put_into_the_file(box):
     box.same_files(a, b)
 
 
+@pytest.mark.long
 def test_removed_while_it_was_down(box, small_disk):
     """What it had acknowledged needs space to be put into effect. Until there is some it does not go back behind that."""
     disk = small_disk("disk", 64, 1)

@@ -221,6 +221,7 @@ def test_past_the_lock_byte_page(box):
     assert plain(b.path, "SELECT count(*), sum(length(x)) FROM t") == [(5, 4010000)]
 
 
+@pytest.mark.short
 def test_joining_a_restarted_first_member_brings_what_was_there_before_the_cluster(box):
     """After a restart the log begins at entry 1 again, but those rows are in no entry."""
     a = box.member("a")

@@ -208,6 +208,8 @@ def test_a_full_cluster_removes_the_member_that_has_been_gone_longest(box):
     assert len(listed) == LIMIT and int(first) not in listed and standby.address in listed.values()
 
 
+@pytest.mark.second
+@pytest.mark.long
 def test_a_hundred_jobs_in_a_row(box):
     service = Service(box)
     for _ in range(100):
@@ -217,6 +219,7 @@ def test_a_hundred_jobs_in_a_row(box):
     service.check_rows()
 
 
+@pytest.mark.second
 @pytest.mark.parametrize("seed", range(1, 5))
 def test_sequences_of_deploys(box, seed):
     run_sequence(box, seeds.draw(seed), steps=5)

@@ -37,6 +37,7 @@ def tapped(request, box):
         tap.close()
 
 
+@pytest.mark.short
 def test_what_is_sent_cannot_be_read(box, tapped):
     (a, b, c), taps = tapped
     a.sql("CREATE TABLE t(x)")

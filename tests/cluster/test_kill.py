@@ -32,6 +32,7 @@ def cluster_of_three(box, **args):
     return members
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_kill_the_leader_again_and_again(box):
     members = cluster_of_three(box)
@@ -127,6 +128,7 @@ def test_kill_all_at_once(box):
                 assert len(rows) <= len(acked) + 6
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_kill_a_follower(box):
     """The others do not even pause; it catches up."""
@@ -149,6 +151,7 @@ def test_kill_a_follower(box):
     check_rows(box, members, [m.name for m in members] + ["again"], {victim.name})
 
 
+@pytest.mark.short
 def test_kill_the_only_member(box):
     m = box.member("a").create()
     m.sql("CREATE TABLE acked(id INTEGER PRIMARY KEY, who TEXT, seq INT)")
@@ -188,6 +191,7 @@ def test_kill_in_a_checkpoint(box):
         assert m.one("PRAGMA integrity_check") == "ok"
 
 
+@pytest.mark.short
 def test_majority_lost_and_back(box):
     """Two of three gone: no write is acknowledged, local reads go on; when they are back, so are writes."""
     a, b, c = cluster_of_three(box)

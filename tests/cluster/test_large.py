@@ -8,7 +8,7 @@ import pytest
 
 from cluster import SLOW, hold_up_checkpoint, scaled, wait_until
 
-pytestmark = pytest.mark.disk  # on a tmpfs, the mapped files would count as memory
+pytestmark = [pytest.mark.second, pytest.mark.disk]
 
 SIZE_MB = int(os.environ.get("DUST_TEST_LARGE_MB", 160))
 SCALED_MB = scaled(SIZE_MB, 40)  # for what repeats a case of full size. It is still past every threshold.
@@ -101,6 +101,7 @@ def test_vacuum(box, where):
         assert not [name for _, _, names in os.walk(m.path + "-dust") for name in names if "scratch" in name]
 
 
+@pytest.mark.long
 def test_insert_update_index_and_backup(box):
     members = a, b, c = three(box, 1)
     make(box.path("source.db"), SCALED_MB)
@@ -112,6 +113,7 @@ def test_insert_update_index_and_backup(box):
     assert c.one("SELECT count(*) FROM u JOIN t USING (x)", timeout=LONG) == SCALED_MB * 1024
 
 
+@pytest.mark.long
 def test_restart_and_catch_up(box):
     """Readers keep the log from being compacted. So b loads the transaction from its log, and c gets it from b."""
     members = a, b, c = three(box, 1)
@@ -138,6 +140,7 @@ def test_restart_and_catch_up(box):
     no_scratch_files(*members)
 
 
+@pytest.mark.long
 def test_a_frozen_follower_does_not_fill_the_leader(box):
     members = a, b, c = three(box, 1)
     with Bounded(*members):
@@ -147,6 +150,7 @@ def test_a_frozen_follower_does_not_fill_the_leader(box):
         box.same_files(*members, timeout=LONG)
 
 
+@pytest.mark.long
 def test_the_host_process_dies_during_the_commit(box):
     """The client process takes over: it loads half of the transaction from the log, and resends it to a new leader."""
     a, b, c = three(box, 1)
@@ -161,6 +165,7 @@ def test_the_host_process_dies_during_the_commit(box):
     assert c.one("SELECT count(*) FROM t") == (SIZE_MB + 1) * 1024
 
 
+@pytest.mark.long
 def test_the_timeout_counts_from_the_last_progress_before_the_host_process_died(box):
     """The followers stall, and later the takeover. Only the two stalls together are longer than the timeout."""
     def stall(processes, action):

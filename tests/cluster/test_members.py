@@ -22,6 +22,7 @@ def rows_once_removed(m):
     return m.one("SELECT count(*) FROM t")
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_grow_and_shrink(box):
     a = box.member("a").create()
@@ -52,6 +53,7 @@ def test_grow_and_shrink(box):
     box.same_files(*known)
 
 
+@pytest.mark.short
 def test_standby_promote_demote(box):
     a = box.member("a").create()
     b = box.member("b")
@@ -71,6 +73,7 @@ def test_standby_promote_demote(box):
     box.same_files(a, b)
 
 
+@pytest.mark.short
 def test_transfer(box):
     a, b, c = box.cluster(3)
     a.sql("CREATE TABLE t(x)")
@@ -111,6 +114,7 @@ def test_transfer_under_load(box):
     box.same_files(*members)
 
 
+@pytest.mark.short
 def test_leave_makes_an_ordinary_database(box):
     a, b, c = box.cluster(3)
     a.sql("CREATE TABLE t(x)")
@@ -144,6 +148,7 @@ def test_left_and_started_anew(box):
     assert a.one("SELECT count(*) FROM t") == 1
 
 
+@pytest.mark.short
 def test_remove_a_dead_member_and_replace_it(box):
     a, b, c = box.cluster(3)
     a.sql("CREATE TABLE t(x)")
@@ -607,6 +612,7 @@ def test_every_member_sees_who_is_up(box):
             assert sorted(states(m).values()) == ["down", "up", "up"]
 
 
+@pytest.mark.short
 def test_status_and_functions(box):
     a, b = box.cluster(2)
     for m in (a, b):

@@ -21,6 +21,7 @@ def is_whole(m):
         assert p50 <= p99 <= p999 <= most <= total or count == 0 and most == total == 0, (name, now)
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_a_cluster(box):
     a, b, c = members = box.cluster(3)

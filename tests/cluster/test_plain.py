@@ -64,6 +64,7 @@ def test_plain_readers_while_members_write(box):
     print("%d reads, %d versions seen" % (n, len(seen)))
 
 
+@pytest.mark.short
 def test_plain_sqlite_cannot_write(box):
     m = box.member("a").create()
     m.sql("CREATE TABLE t(x)")
@@ -103,6 +104,7 @@ def script(w, conn):
         """, conn=conn)
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("mode", ["delete", "wal", "truncate", "persist", "memory"])
 def test_other_databases_are_untouched(box, mode):
     results = []

@@ -42,6 +42,7 @@ def reader(m, level, conn=None, timeout=30.0, **args):
     return conn
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_linearizable_sees_what_was_acknowledged_elsewhere(box):
     members = three(box)
@@ -96,6 +97,7 @@ def test_readers_share_rounds(box):
     assert messages < 3 * 16 * n * 3
 
 
+@pytest.mark.long
 @pytest.mark.sanitize
 def test_levels_without_a_majority(box):
     a, b, c = three(box)
@@ -390,6 +392,7 @@ def lose_majority(box, keep, *others):
     return id_, after
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_unknown_then_agreed(box):
     members = three(box, timeout=1500)

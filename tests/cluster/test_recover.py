@@ -34,6 +34,7 @@ def contents(path):
     return plain(path, "SELECT v FROM t ORDER BY id")
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_from_one_survivor(box):
     c, b, kept = lost_cluster(box)

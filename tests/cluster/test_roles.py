@@ -70,6 +70,7 @@ def leader_among(*machines):
     return next(m for m in machines if m.address == own)
 
 
+@pytest.mark.short("3")
 @pytest.mark.parametrize("voters", [3, 5])
 def test_empty_disks_inherit_the_roles_of_their_old_entries(box, voters):
     fleet = Fleet(box, voters)

@@ -37,6 +37,7 @@ def migrate(writer, others, name="t"):
         assert writer.sql("SELECT name FROM sqlite_schema WHERE name = 'gone'") == []
 
 
+@pytest.mark.short("follower")
 @pytest.mark.sanitize
 @pytest.mark.parametrize("writer", ["leader", "follower", "client process"])
 def test_with_the_extension(box, writer):
@@ -55,6 +56,7 @@ def test_through_the_view(box):
     migrate(b, views, "u")
 
 
+@pytest.mark.short
 def test_a_view_whose_process_holds_the_read_lock_already(box):
     """SQLite then makes no system call to begin a read."""
     a, b = box.cluster(2)

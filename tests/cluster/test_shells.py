@@ -7,6 +7,7 @@ import pytest
 from cluster import address, different, plain, wait_until
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_three_shells(box):
     addr = {m: address() for m in "abc"}
@@ -67,6 +68,7 @@ def test_restore_and_clone_through_shell(box):
     assert saved.run("SELECT sum(x) FROM t;").strip() == "125250"
 
 
+@pytest.mark.short
 def test_second_process_shares_it(box):
     """A shell on a member that another one hosts reads and writes as that one does, and goes on without it."""
     a = box.shell(box.path("a.db"), "a")

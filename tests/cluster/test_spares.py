@@ -81,6 +81,7 @@ def test_replace_after_0_replaces_nobody(box):
     await_roles(a, voter=[a, b, c], spare=[spare])
 
 
+@pytest.mark.short
 def test_a_spare_that_is_down_is_not_promoted(box):
     a, b, c = box.cluster(3, env=QUICK)
     spare = joined(box, "s", a, "spare")

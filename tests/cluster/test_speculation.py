@@ -97,6 +97,7 @@ def impatient(box, place):
     return Scene(box, place, 400)
 
 
+@pytest.mark.short("client")
 @pytest.mark.sanitize
 def test_other_pages_and_returning_do_not_wait(scene):
     with scene.uncommitted():

@@ -49,6 +49,7 @@ def scene(box, request):
         yield Scene(box, net, *request.param.split("-"))
 
 
+@pytest.mark.short("leader-host")
 @pytest.mark.sanitize
 def test_the_next_writer_runs_before_the_confirmation(scene):
     write = scene.member.start("sql", conn="main", sql="INSERT INTO t VALUES(1)")

@@ -29,6 +29,7 @@ class Program(Process):
             rows.append(line)
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_uri_auto_extension_and_plain_path(box):
     addr = [address() for _ in range(3)]
@@ -78,6 +79,7 @@ def test_opening_by_the_same_uri_again(box):
         assert w.end() == 0
 
 
+@pytest.mark.short
 def test_environment(box):
     """DUST_DB, DUST_BIND, DUST_JOIN: for programs that cannot be changed."""
     one, two = address(), address()
@@ -106,6 +108,7 @@ def test_port_zero_takes_a_port_and_keeps_it(box):
     assert w.one("SELECT address FROM dust_members WHERE is_self") == addr
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("when", ["before", "after"])
 def test_load_before_and_after_opening(box, when):
     """load_extension on an open connection adopts it, also when the file is a member's already."""

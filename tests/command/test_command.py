@@ -29,6 +29,7 @@ def served(box):
     s.shut()
 
 
+@pytest.mark.short
 def test_help_and_manual_agree():
     """Each subcommand has its help and its paragraph, with the same arguments and options."""
     with open(MAN_PAGE) as f:
@@ -47,6 +48,7 @@ def test_help_and_manual_agree():
                           text=True, stdin=subprocess.DEVNULL).stderr == "" if os.path.exists("/usr/bin/man") else True
 
 
+@pytest.mark.short
 def test_usage(box):
     for args, word in (([], "usage"), (["nonsense"], "no subcommand"), (["status"], "usage"), (["status", "a", "b"], "usage"),
                        (["status", "--follow", "a.db"], "no option"), (["sql", "SELECT 1", "a.db", "--timeout", "x"], "number"),
@@ -89,6 +91,7 @@ def test_errors_lack_the_prefix_of_sqlite(box):
         assert said.splitlines()[-1].startswith("dust: ") and ": : " not in said, (args, said)
 
 
+@pytest.mark.short
 def test_life_of_a_cluster(box, served):
     a, b, c = served.paths
     members = as_json("members", a)
@@ -198,6 +201,7 @@ def test_serve_hands_over_to_the_furthest(box, served):
     assert served.serves[leader].said("transferred leadership to member %d" % ids[other]), served.serves[leader].lines
 
 
+@pytest.mark.short
 def test_serve_takes_over(box):
     """A second one is attached, says so, and takes over when the first is killed."""
     path = box.path("a.db")

@@ -179,6 +179,7 @@ def test_http_shows_the_directory_and_the_free_space_but_no_arguments(box, small
     assert 0 < int(disk["dust_disk_free_bytes"]) < 50 << 20 and int(disk["dust_disk_size_bytes"]) == 100 << 20
 
 
+@pytest.mark.short
 def test_the_console_gets_the_same_findings(box):
     http = address()
     open(box.path("file"), "w").close()

@@ -7,6 +7,8 @@ import pytest
 from cluster import address, wait_until
 from tool import Serve, run
 
+pytestmark = pytest.mark.short
+
 KEPT = "--consistency=local --statements=text --transactions=deferred --speculative-reads"
 NEW = f"--bind=127.0.0.1:0 --advertise=127.0.0.1:1 --keyfile=key --election=500 --timeout=9 {KEPT}"
 JOINING = f"{NEW} --join=127.0.0.1:1 --role=standby --join-timeout=9"

@@ -38,6 +38,7 @@ def archived(url, text, *flags):
     wait_until("it is in the archive", lambda: text in run("history", url, *flags, code=None))
 
 
+@pytest.mark.short("serve")
 @pytest.mark.parametrize("by", ["serve", "archive"])
 def test_an_archiver_goes_on(box, by):
     url = "file://" + box.path("archive")

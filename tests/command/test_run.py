@@ -32,6 +32,7 @@ def two(box):
     return members
 
 
+@pytest.mark.short
 def test_shell(box, two):
     """The stock shell, on a member that another process hosts, and on one that nobody does."""
     a, b = two
@@ -67,6 +68,7 @@ def test_program_that_loads_another_file_of_the_library(box, two):
     assert a.sql("SELECT x FROM t") == [(1,)]
 
 
+@pytest.mark.short
 def test_made_members_by_the_environment(box):
     """A program starts a cluster with its first connection, another one joins it."""
     a, b = box.path("app-a.db"), box.path("app-b.db")

@@ -114,6 +114,7 @@ def copy_in_every_way(box, crash, serve):
     return copies
 
 
+@pytest.mark.short
 def test_every_copy_has_the_commits(box, serve):
     crash = Crash(box).commit().kill()
     for way, (rows, said, status) in copy_in_every_way(box, crash, serve).items():

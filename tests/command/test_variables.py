@@ -86,6 +86,7 @@ def test_a_program_gets_the_same_environment(box, give):
             "DUST_SPECULATIVE_READS=1", "DUST_KEYFILE=key"} <= set(lines)
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("way", [[], ["--lock", "app"], ["--builtin-sqlite"]], ids=["system", "lock", "builtin"])
 @pytest.mark.parametrize("pattern", ["*.db", "app.db"])
 def test_a_lost_disk_is_restored(box, give, way, pattern):

@@ -2,6 +2,8 @@
 import os
 import re
 
+import pytest
+
 import losses
 from losses import Losses, Recording, plain, points
 
@@ -115,6 +117,7 @@ def check(opener, losses_, n):
     losses_.check(points(n), look)
 
 
+@pytest.mark.short
 def test_commits(box, opener, recording):
     """Small transactions of two writers, checkpoints meanwhile, the end of the process."""
     record(recording, 10, 100)

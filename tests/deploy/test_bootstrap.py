@@ -136,6 +136,7 @@ def test_one_without_join(fleet):
     fleet.check_one_cluster()
 
 
+@pytest.mark.short
 def test_the_only_database_becomes_the_clusters(fleet):
     fleet.fill(1, 7)
     for i in range(3):
@@ -218,6 +219,7 @@ def test_a_cluster_that_was_seen_is_remembered(fleet):
     assert "could not form a cluster" in fleet.fails(2)
 
 
+@pytest.mark.short
 def test_the_founder_loses_its_disk(fleet):
     """That is as soon as another member has joined it."""
     def member_file(i):
@@ -269,6 +271,7 @@ def test_a_join_ends_at_its_timeout(fleet, box):
     assert not os.path.exists(fleet.path(0) + "-dust")
 
 
+@pytest.mark.short
 def test_a_killed_join_goes_on(fleet):
     """Its own address is in the list."""
     fleet.start(1, expect=0)

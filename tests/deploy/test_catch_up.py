@@ -119,6 +119,7 @@ def test_a_joiner_that_stops_releases_the_writers(box, fault):
     stop_writers(a)
 
 
+@pytest.mark.long
 def test_a_transfer_outlives_the_log(box):
     """Large transactions with a short timeout cannot be slowed enough. No page is sent twice all the same."""
     a = box.member("a")

@@ -269,6 +269,7 @@ def test_the_applications_service_leads_to_the_proxy():
     assert objects["Service", "gitea"]["spec"]["selector"] == proxy["metadata"]["labels"]
 
 
+@pytest.mark.long
 def test_life_of_the_statefulset(box, network):
     members = StatefulSet(box, network)
     writer = Writer(members)

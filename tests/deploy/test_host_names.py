@@ -133,6 +133,7 @@ def test_the_name_is_kept(site, key, typed, listed, kept):
     assert site.addresses("b") == [first, second]
 
 
+@pytest.mark.short
 def test_sql_functions(site):
     site.name("db-0", "127.0.1.1")
     site.name("db-1", "127.0.1.2")
@@ -150,6 +151,7 @@ def test_sql_functions(site):
     assert said.split() == ["db-0:4001", "db-1:4001"]
 
 
+@pytest.mark.short
 def test_names_that_resolve_late(site, key):
     site.serve("a", "--bind", "db-0:4001", *key)
     site.serve("b", "--bind", "0.0.0.0:4002", "--advertise", "db-1:4002", "--join", "db-0:4001", *key)

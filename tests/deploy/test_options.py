@@ -62,6 +62,7 @@ def path(box):
     return box.path("app.db")
 
 
+@pytest.mark.short("election")
 @pytest.mark.parametrize("name", INVALID)
 def test_an_error_is_the_same_in_each_form_and_names_the_spelling(box, name):
     path, options = box.path("app.db"), {"bind": "127.0.0.1:0", name: INVALID[name]}
@@ -107,6 +108,7 @@ def test_the_loading_connection_gets_the_kept_options(box):
     assert said.stdout == "linearizable\n" and "secret" not in logged(path)
 
 
+@pytest.mark.short
 def test_a_variable_or_a_flag_changes_what_is_kept(box, path, serve):
     running = box.worker()
     running.open(path)

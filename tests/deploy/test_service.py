@@ -105,6 +105,7 @@ def test_run_finds_members_by_pattern_and_ends_them_when_the_program_is_killed(b
     assert list(Path(box.dir).rglob("*-dust/member")) == [Path(path + "-dust/member")]
 
 
+@pytest.mark.short
 def test_run_leaves_the_program_its_input_status_and_no_children(box, spawn):
     code = """if True:
         import os, sys
@@ -331,6 +332,7 @@ def test_timeout_ends_a_join(box, subcommand):
 
 # ---- what a member says about itself ----
 
+@pytest.mark.short
 def test_ready_starts_nothing_and_creates_nothing(box):
     def files():
         return {path: path.stat().st_mtime_ns for path in Path(box.dir).rglob("*")}
@@ -379,6 +381,7 @@ def test_serve_stays_while_its_disk_is_full(box, small_disk, spawn):
     assert p.poll() is None
 
 
+@pytest.mark.short
 def test_members_shows_a_role_only_once_it_is_committed(box, spawn):
     """The demotion of the third member needs the second, which has just been stalled."""
     first = box.member("a")

@@ -120,6 +120,7 @@ def test_a_cluster_without_a_key_is_upgraded_together(box):
     assert first.one("SELECT group_concat(x) FROM t") == "a,b,c,late,A,B,C"
 
 
+@pytest.mark.short
 def test_the_version_of_a_dead_member_is_remembered(box):
     """Also by members that were restarted since, whichever of them leads."""
     a, b, c = members = box.cluster(3)

@@ -64,6 +64,7 @@ def mend(lan, fault, machine):
     machine.start_run()
 
 
+@pytest.mark.soak(reason="It waits through many failovers. The other tests of its file try each rule once.")
 def test_two_machines_never_have_the_address(tmp_path):
     rng = random.Random(seeds.draw())
     faults = rng.sample(FAULTS, len(FAULTS)) * scaled(1)

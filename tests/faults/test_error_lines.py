@@ -11,6 +11,7 @@ NO_SPACE = "cannot create app.db-dust/raft/log-7: No space left on device"
 NO_LEADER = "no leader is known. Check that a majority of the voters is running and reachable"
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("at, process, text, is_explained", [
     (110, "a-client", NO_SPACE, True),
     (110, "b", NO_SPACE, False),

@@ -28,6 +28,8 @@ def run(fixed_seed, seconds, members, sqlite, *flags):
     return json.loads(p.stdout.splitlines()[-2])["notes"]
 
 
+@pytest.mark.rest("3")
+@pytest.mark.long
 @pytest.mark.sanitize
 @pytest.mark.parametrize("members", [3, 5])
 def test_mixed(members):
@@ -39,12 +41,15 @@ def test_mixed(members):
     assert all(notes["answers"][kind] > 0 for kind in usual), notes  # long.py asks for the rarer ways too
 
 
+@pytest.mark.long
 @pytest.mark.sanitize
 def test_several_databases():
     done = run(4, scaled(40, 40), 3, "debian", "--databases", "3")["databases"]
     assert all(done[kind] > 0 for kind in ("commits in d1.db", "commits in steady/d2.db", "dropped", "created again")), done
 
 
+@pytest.mark.rest
+@pytest.mark.long
 def test_a_server_that_hangs_and_crashes():
     server = run(2, scaled(40, 40), 3, "debian", "--supervise", "--faults", "hang_program,crash_program,kill,partition")["server"]
     assert server["copies"] > 1 and server["acknowledged"] > 0, server
@@ -56,6 +61,7 @@ def test_the_doctor_warns_if_no_copy_could_follow():
     assert run(3, 0.1, 3, "debian", "--supervise", "--faults", "no_standby")["survival"]["warnings of no failover"] == 1
 
 
+@pytest.mark.long
 def test_everything():
     done = run(6, scaled(40, 40), 3, "debian", "--everything")["everything"]
     assert all(done[kind] > 0 for kind in ("requests by HTTP", "changes from the feed", "changes from the webhook")), done

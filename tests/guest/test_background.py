@@ -8,6 +8,8 @@ import pytest
 import tool
 from cluster import address, plain, wait_until
 
+pytestmark = pytest.mark.short
+
 DEFAULT_SCRUB = {"DUST_SCRUB_INTERVAL": ""}  # the harness sets it to 0
 
 

@@ -5,6 +5,8 @@ import struct
 
 import pytest
 
+pytestmark = pytest.mark.short
+
 FCNTL_RESERVE_BYTES = 38
 PAGE = 4096
 

@@ -13,6 +13,8 @@ import pytest
 
 from cluster import LIB, SLOW, child_env, wait_until
 
+pytestmark = pytest.mark.short
+
 DUST = os.path.join(os.path.dirname(LIB), "dust")
 CONTROL = re.compile("[\x00-\x09\x0b-\x1f\x7f-\x9f]")
 

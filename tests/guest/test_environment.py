@@ -8,6 +8,8 @@ import pytest
 from cluster import LIB, PYTHON, SHELL, SLOW, Process, address, child_env, wait_until
 from tool import DUST, Serve, as_json, run
 
+pytestmark = pytest.mark.short
+
 WRITER = """
 #include <sqlite3.h>
 int main(int argc, char **argv)

@@ -1,6 +1,8 @@
 """A program may pass any ordinary string to xFullPathname, also one at the edge of its memory."""
 import pytest
 
+pytestmark = pytest.mark.short
+
 ASK = """
     import ctypes, mmap
     path, edge = arg

@@ -6,6 +6,8 @@ import pytest
 
 from cluster import LIB, PYTHON, SLOW, address, child_env
 
+pytestmark = pytest.mark.short
+
 SOURCE = """
 #define SQLITE_CORE
 #include <dlfcn.h>

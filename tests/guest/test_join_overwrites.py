@@ -7,6 +7,8 @@ import pytest
 
 from cluster import SqlError, plain, wait_until
 
+pytestmark = pytest.mark.short
+
 
 def join_uri(m, other):
     return "file:%s?vfs=dust&bind=%s&join=%s" % (m.path, m.address, other.address)

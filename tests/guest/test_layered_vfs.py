@@ -4,6 +4,8 @@ import subprocess
 
 import pytest
 
+pytestmark = pytest.mark.short
+
 WORKING = ["passes", "holds-all", "holds-last", "holds-all-hides-sync", "holds-last-hides-sync",
            "holds-all-syncs-first", "holds-last-syncs-first", "holds-last-until-unlock",
            "hides-controls"]  # dust does not hear of that connection, and so takes over its file above the layer

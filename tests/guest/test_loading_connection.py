@@ -7,6 +7,8 @@ import pytest
 
 from cluster import LIB, PYTHON, SHELL, SLOW, address, child_env, plain
 
+pytestmark = pytest.mark.short
+
 PROGRAM = """
 import sqlite3, sys
 path, lib, before, after, how = sys.argv[1:]

@@ -10,6 +10,8 @@ import pytest
 
 from cluster import PYTHON, Box, SqlError, address, plain
 
+pytestmark = pytest.mark.short
+
 PAGE = (manual.ROOT / "ext/member/OPENING.md").read_text()
 TABLE = list(manual.table_rows(manual.section(PAGE, "Opening a database")))
 REQUESTS = ["Read-only", "No `bind`", "`bind`", "`bind` and `join`"]

@@ -11,7 +11,11 @@ import pytest
 
 from cluster import LIB, PYTHON, SLOW, child_env, wait_until
 
-pytestmark = [pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"), pytest.mark.other_users]
+pytestmark = [
+    pytest.mark.short,
+    pytest.mark.skipif(os.geteuid() != 0, reason="to be another user takes root"),
+    pytest.mark.other_users,
+]
 
 GROUP = 61000
 ROOT = {}

@@ -3,6 +3,8 @@ import os
 
 import pytest
 
+pytestmark = pytest.mark.short
+
 ANSWERS = """
 result = []
 for sql in arg:

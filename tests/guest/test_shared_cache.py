@@ -3,6 +3,8 @@ import pytest
 
 from cluster import LIB, SqlError, address, plain
 
+pytestmark = pytest.mark.short
+
 SHARE_ALL = "import ctypes; ctypes.CDLL('libsqlite3.so.0').sqlite3_enable_shared_cache(1)"
 
 

@@ -7,6 +7,8 @@ import pytest
 from cluster import address
 from tool import run, status
 
+pytestmark = pytest.mark.short
+
 KEY = "dust-key-1:" + "0123456789abcdef" * 4
 
 

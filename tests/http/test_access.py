@@ -40,6 +40,7 @@ def test_bad_users_file(box, text, words):
     assert words in refusal(box, "--http", "127.0.0.1:0", *users_file(box, text))
 
 
+@pytest.mark.short
 def test_each_route_needs_its_permission(box):
     users = [{"username": "only-" + p, "password": "x", "perms": [p]} for p in PERMISSIONS]
     users += [{"username": "but-" + p, "password": "x", "perms": [q for q in PERMISSIONS if q != p]}
@@ -73,6 +74,7 @@ def test_logins(box):
     assert server.get("/status", login="ann:pä:ss", headers={"Origin": "http://page.example"}).status == 403
 
 
+@pytest.mark.short
 def test_a_web_page_cannot_post_sql(box):
     allowed = "https://one.example, https://two.example/"
     server = Server(box, flags=["--http-allow-origin", allowed, "--http-advertise", "db.example:80"]).up()

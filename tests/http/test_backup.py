@@ -65,6 +65,7 @@ COMMIT;
 """
 
 
+@pytest.mark.short
 def test_dump_loads_back_to_the_same_content(box, server, varied, tmp_path):
     dump = backup(server, "fmt=sql")
     other = Server(box, "other", flags=["--http-foreign-keys"]).up()

@@ -3,6 +3,8 @@ import datetime
 import os
 import re
 
+import pytest
+
 from api import DUST, Server
 from cluster import Process, address, plain, wait_until
 
@@ -31,6 +33,7 @@ def leader_of(servers):
     return wait_until("they agree on the leader", agreed)[0]
 
 
+@pytest.mark.short
 def test_status(server):
     server.execute("CREATE TABLE t(x)")
     reply = server.get("/status")
@@ -97,6 +100,7 @@ def test_nodes(box, servers):
     assert refused.status == 500 and "only a voter" in refused.text
 
 
+@pytest.mark.short
 def test_a_new_server_lists_the_leader_at_once(box, server):
     """gorqlite keeps what it gets when it connects."""
     b = Server(box, "b", join=server).up()

@@ -17,6 +17,7 @@ def in_parallel(client):
         return [x for part in pool.map(client, range(CLIENTS)) for x in part]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("bad", [False, True])
 def test_each_request_gets_its_own_result(server, bad):
     server.execute(TABLE)

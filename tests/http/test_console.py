@@ -22,6 +22,7 @@ def members(page):
     return {re.match(r"[\d.:]+", row[0])[0]: row[1:3] for row in page.cells("#members tr")}
 
 
+@pytest.mark.long
 def test_a_write_and_a_query_through_a_follower(page, servers):
     page.open(servers[1], "sql")
     assert page.run("""
@@ -47,6 +48,7 @@ def test_a_write_and_a_query_through_a_follower(page, servers):
     assert {url.split("/")[2] for url in page.requests()} == {servers[1].http}
 
 
+@pytest.mark.long
 def test_the_holder_of_the_write_lock_is_shown(box, page, servers):
     holder = box.worker("holder")
     holder.open(servers[1].path)
@@ -79,6 +81,7 @@ def test_restarts_and_a_failing_check_are_shown(box, page, servers):
     page.wait_for("body", "fails its health check")
 
 
+@pytest.mark.long
 def test_failures_of_members_appear(page, servers, tmp_path):
     a, b, c = servers
     page.open(c)
@@ -153,6 +156,7 @@ def test_markup_in_data_stays_text(page, server):
     assert page.errors() == []
 
 
+@pytest.mark.long
 def test_values_are_shown_as_they_are_stored(page, server):
     server.execute("CREATE TABLE t(flag boolean, day date, note text)", "INSERT INTO t VALUES (7, 'soon', x'41')")
     page.open(server, "sql")
@@ -230,6 +234,7 @@ def test_the_log_filters_pages_and_keeps_a_selection(page, server):
     page.wait_for("#log", "'5%'")
 
 
+@pytest.mark.long
 def test_by_keyboard_alone(page, server):
     def tab_to(name):
         for _ in range(30):
@@ -418,6 +423,7 @@ def test_the_schema_counts_rows_and_folds_shadow_tables(page, server):
     page.wait_for(".object-name", "f_contenttable2 rows")
 
 
+@pytest.mark.long
 def test_choosing_a_database(box, page, tmp_path):
     os.mkdir(box.path("data"))
     server = Server(box, path=box.path("data/.member")).up()

@@ -3,6 +3,8 @@ import json
 import re
 from pathlib import Path
 
+import pytest
+
 from api import Server
 
 FOLDER = Path(__file__).resolve().parents[2] / "tools/http/console"
@@ -11,6 +13,7 @@ TYPES = {".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
 FILES = sorted(path for path in FOLDER.iterdir() if path.suffix in TYPES)
 
 
+@pytest.mark.short
 def test_every_file_is_served_with_its_type_and_a_strict_policy(server):
     assert len(FILES) > 10
     for name, path in [("", FOLDER / "index.html")] + [(path.name, path) for path in FILES]:

@@ -16,6 +16,7 @@ def query(server, *statements, params=""):
     return server.post("/db/query?" + params, list(statements)).results
 
 
+@pytest.mark.short
 def test_writes_and_reads(server):
     assert server.post("/db/execute", [TABLE]).body == b'{"results":[{}]}'
     r = server.post("/db/execute", ['INSERT INTO t(name) VALUES("fiona")'])
@@ -166,6 +167,7 @@ def test_booleans_and_dates(server):
     assert server.rows("SELECT a, x'41' FROM f LIMIT 1", "raw") == [[2, "QQ=="]]
 
 
+@pytest.mark.short("transaction")
 @pytest.mark.parametrize("params", ["", "level=none", "transaction"])
 def test_a_query_cannot_write(server, params):
     server.execute(TABLE, "INSERT INTO t VALUES(1, 'a')")

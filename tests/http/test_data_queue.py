@@ -39,6 +39,7 @@ def test_queued_writes_arrive_in_order(db):
     assert queue(db, [INSERT, 20], params="wait") > numbers[-1] and values(db)[-1] == 20
 
 
+@pytest.mark.short
 def test_a_bad_request_harms_no_other(db, box):
     other = lock(box, db)
     queue(db, [INSERT, 1])

@@ -1,6 +1,8 @@
 """The parameters `bail` and `request_id`, and the statements that a request leaves in the log."""
 import pytest
 
+pytestmark = pytest.mark.rest
+
 LAST = "SELECT statements FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1"
 
 

@@ -43,6 +43,7 @@ def test_with_transaction_it_is_all_or_nothing(db, route):
     assert ids(db) == [1, 3]
 
 
+@pytest.mark.short
 def test_without_it_the_rest_still_runs_in_one_commit(db):
     before = commits(db)
     results = db.post("/db/execute", [

@@ -281,6 +281,7 @@ def gauges(server):
     return {name: int(value) for name, value in lines}
 
 
+@pytest.mark.long
 def test_many_databases_stay_within_the_descriptors_and_fall_asleep(box):
     n = scaled(1000, 150)
     server = serve_directory(box, prefix=["prlimit", "--nofile=1024"])

@@ -2,6 +2,8 @@
 import http.client
 import resource
 
+import pytest
+
 from api import Server
 from cluster import wait_until
 
@@ -18,6 +20,7 @@ def head(path, framing):
     return ("POST %s HTTP/1.1\r\nHost: localhost\r\n%s\r\n\r\n" % (path, framing)).encode()
 
 
+@pytest.mark.short
 def test_body_size(box):
     server = Server(box, flags=["--http-max-body", "200K", "--http-max-load", "1M"]).up()
     assert server.post("/db/execute", b'["CREATE TABLE t(x)"]'.ljust(200 << 10)).results == [{}]

@@ -87,6 +87,7 @@ def test_another_encoding_is_taken_only_by_a_new_database(server, tmp_path):
     assert response.status == 400 and "SQL dump" in response.text
 
 
+@pytest.mark.short
 def test_a_bad_file_changes_nothing(server, tmp_path):
     load_sql(server, OLD)
     before = backup(server)

@@ -30,6 +30,7 @@ def dust(*args):
     return subprocess.run([DUST, *map(str, args)], env=child_env(), capture_output=True, text=True, timeout=60 * SLOW)
 
 
+@pytest.mark.short
 def test_a_file_whose_schema_cannot_be_parsed_changes_nothing(server, tmp_path):
     replace(server, make(tmp_path / "good.db", GOOD))
     before = backup(server)

@@ -24,6 +24,7 @@ def assert_refused(response, words, items=1):
     assert answer["results"] == [{"error": answer["error"]}] * items
 
 
+@pytest.mark.short
 def test_turning_foreign_keys_off_alone_is_an_error(keyed):
     for sql in [OFF, "pragma FOREIGN_KEYS=0;", "/* a */ PRAGMA main.foreign_keys('no') -- b", 'PRAGMA "foreign_keys"=f',
                 "PRAGMA foreign_keys = -1", "PRAGMA foreign_keys = 0x0", OFF + "; PRAGMA legacy_alter_table = 1",

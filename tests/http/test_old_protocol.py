@@ -4,7 +4,11 @@ import http.client
 import json
 import urllib.parse
 
+import pytest
+
 from files_support import backup, load_sql
+
+pytestmark = pytest.mark.rest
 
 
 def get_in_http_1_0(server, target):

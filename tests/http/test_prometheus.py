@@ -122,6 +122,7 @@ def test_promtool_accepts_the_alert_rules(box, promtool):
     assert "SUCCESS: 12 rules found" in promtool("check", "rules", "--lint-fatal", box.path("rules.yml"))
 
 
+@pytest.mark.short
 def test_the_alert_rules_use_metrics_that_are_served(box, server):
     Process(box, [DUST, "run", "--db", server.path, "--restart", "--webhook", f"http://127.0.0.1:{free_port()}/",
                   "--", "cat"])

@@ -22,6 +22,7 @@ def server(server):
     return server
 
 
+@pytest.mark.short
 def test_what_is_refused(box, server):
     made = box.path("made.db")
     for sql in [
@@ -54,6 +55,7 @@ def test_the_schema_cannot_hide_a_refused_call(box, server):
     assert not os.path.exists(made)
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("route", ["/db/query", "/db/request"])
 def test_the_connections_do_not_have_the_functions(server, route):
     sql = "SELECT DISTINCT name FROM pragma_function_list WHERE name GLOB 'dust_*' OR name = 'fts3_tokenizer'"

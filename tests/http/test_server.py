@@ -5,6 +5,7 @@ from api import Server, refusal
 from cluster import address, wait_until
 
 
+@pytest.mark.short
 def test_rules_for_all_routes(server):
     c = server.connect()
     pong = server.get("/ping", connection=c)

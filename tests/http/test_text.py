@@ -27,6 +27,7 @@ def test_every_character_is_stored_as_sent(server, escaped):
     assert server.rows("SELECT hex(x) FROM t") == [[text.encode().hex().upper()]]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("escaped", [False, True])
 def test_sql_names_and_every_route_take_any_text(server, escaped):
     name = "größe\U0002d800"

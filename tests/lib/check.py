@@ -1,318 +1,246 @@
-"""Builds dust and runs its tests; called by tools/check, which installs what every check needs.
-
-check_plan.py reads the arguments, check_tiers.py says which tier has which test, and check_schedule.py which tests run
-side by side. All builds end before the first test begins. The lint and the simulations get the processor time that the
-tests leave, and end before the quiet tests begin.
-"""
+"""Installs what the chosen tests need, builds dust, and calls pytest, `meson test` and the lint."""
 import contextlib
-import dataclasses
+import ctypes
 import json
 import os
 import random
+import re
 import shutil
+import signal
+import subprocess
 import sys
-import threading
 import time
-from collections.abc import Iterator, Sequence
+import urllib.parse
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from dataclasses import asdict, dataclass, field, replace
 
-import check_audit
-import check_builds
-import check_debian13
-import check_guard
-import check_lint
-import check_meson
+import psutil
+
 import check_packages
-import check_plan
-import check_pytest
-import check_results
-import check_schedule
-import check_seeds
-import check_skips
+import check_run
 import check_tiers
-import fresh_root
-from check_builds import ROOT, Build
-from check_results import Record, Result, say, suite_of
-from check_tiers import PYTHON_SUITES, TESTS
+from check_builds import CORES, Build, shell
+from check_run import Result
+from check_tiers import BUILD_SUITES, PARTS, ROOT, SUITES, Selection, UsageError, named, suite_of
 
+USAGE = f"""\
+usage: tools/check                    the short tier: the quick linters, and a sample of the tests
+       tools/check rest               the rest of the first tier; .ci/run runs it after the short tier
+       tools/check second [COMMIT]    the second tier; with a commit, only for the folders that have changed since
+       tools/check full               both tiers
+       tools/check soak PART          one part of what full does not run; run all before a release
+       tools/check failed | times     what failed in the last check, again; or its slowest tests
+       tools/check tiers              count the tests of each tier
+       tools/check lint [FILE ...]    lint the whole tree or the named files
+       tools/check [BUILD ...] [SUITE ...]
+
+builds: {" ".join(BUILD_SUITES)}
+suites: {" ".join(SUITES)}
+parts: {" ".join(PARTS)}
+
+The last line is "N passed, N failed, N skipped", and the exit status is 0 only if nothing failed. See TESTING.md."""
+LINT_OF_TIER = {"short": ["--tidy=no"], "rest": ["--tidy=only", "--no-analyzer"], "second": None}
+RECORD = ROOT / "build/check-results.json"
 RERUNS_MAX = 10  # more missed bounds than that are no accident
-OUTPUTS_MAX, OUTPUT_LINES = 30, 100  # of failed tests
-SIMULATION_ARGS = {"explore": ["--explore"]}
-SHORT_TIER = ("This builds dust with assertions, and runs the quick linters and a sample of the tests.\n"
-              "It takes about six minutes on two cores. TESTING.md describes the longer checks.")
+PR_SET_CHILD_SUBREAPER = 36
 
 
-class Check:
-    def __init__(self, plan: check_plan.Plan, seed: int) -> None:
-        self.plan, self.seed = plan, seed
-        self.builds = [Build.named(name, plan.has_old_tests) for name in plan.builds]
-        self.results: list[Result] = []
-        self.steps: list[str] = []
-        self.quiet_tests: list[tuple[Build, list[str]]] = []
-        self.begun = time.monotonic()
-
-    @contextlib.contextmanager
-    def step(self, name: str) -> Iterator[None]:
-        say(name)
-        begun = time.monotonic()
-        yield
-        self.steps.append(f"{time.monotonic() - begun:7.0f} s  {name} (from {begun - self.begun:.0f} s)")
-
-    def add(self, results: Sequence[Result]) -> None:
-        self.results.extend(results)  # several threads call this
-
-    def fail(self, build: str, text: str) -> None:
-        self.results.append(Result(build, "", failures=[text]))
-
-    def programs(self, build: Build, suite: str) -> list[str]:
-        return [test for test in check_meson.programs(build)
-                if suite_of(test) == suite and self.plan.includes(build.name, test)]
-
-    def python_suites(self, build: Build) -> list[str]:
-        return [suite for suite in self.plan.builds.get(build.name, []) if suite in PYTHON_SUITES]
-
-    def targets(self, build: Build) -> list[str]:
-        programs = check_meson.programs(build)
-        wanted = [program for test, program in programs.items() if self.plan.includes(build.name, test)]
-        if wanted and not self.python_suites(build):
-            return wanted + ["tests/autoext"] * (build.name in check_builds.RUNTIMES)  # for Build.find_prefix
-        targets = json.loads((build.path / "meson-info/intro-targets.json").read_text())
-        files = [os.path.relpath(os.path.realpath(file), build.path.resolve())
-                 for target in targets if target["build_by_default"] for file in target["filename"]]
-        return wanted + [file for file in files if file not in programs.values()]
-
-    def make(self, build: Build) -> bool:
-        """Whether the build can be tested."""
-        with self.step(f"{build.name}: compiling in {build.path.name}/"):
-            build.clear_logs()
-            is_built = build.configure() and build.compile(self.targets(build))
-        if not is_built:
-            self.fail(build.name, f"does not build ({build.path.name}/build.log)")
-        elif not build.find_prefix():
-            self.results.append(result := Result(build.name, ""))
-            check_skips.judge(result, [check_skips.Skip("", check_skips.BUILD_DOES_NOT_RUN)])
-            return False
-        return is_built
-
-    def audit(self, build: Build) -> list[check_pytest.Case]:
-        say("checking that every test is in a tier")
-        cases, errors = check_pytest.collect(build, PYTHON_SUITES)
-        counts, result = check_audit.run(ROOT, build, cases)
-        self.add(errors or [result])
-        self.steps.append(counts)
-        return cases
-
-    def run_programs(self, build: Build, suite: str) -> None:
-        if tests := self.programs(build, suite):
-            with self.step(f"{build.name}: {len(tests)} {suite} programs"):
-                args = SIMULATION_ARGS.get(self.plan.tier, []) if suite == "sim" else []
-                self.add(check_meson.run(build, suite, tests, self.seed, args))
-
-    def run_queue(self, build: Build, queue: str, tests: Sequence[str]) -> None:
-        if tests:
-            with self.step(f"{build.name}: {len(tests)} {queue} tests"):
-                self.add(check_pytest.run(build, queue, tests, check_schedule.WORKERS[queue], self.seed))
-
-    def run_python(self, build: Build) -> None:
-        if self.plan.audit and build is self.builds[0]:
-            cases = self.audit(build)
-        elif suites := self.python_suites(build):
-            cases, errors = check_pytest.collect(build, suites)
-            self.add(errors)
-        else:
-            return
-        chosen = [case for case in cases if self.plan.includes(build.name, case.id, case.marks)]
-        queues = check_schedule.queues(chosen, check_schedule.read_times(TESTS / "times.txt"))
-        self.quiet_tests.append((build, queues.pop("quiet")))
-        with ThreadPoolExecutor() as pool:
-            for job in [pool.submit(self.run_queue, build, *queue) for queue in queues.items()]:
-                job.result()
-
-    def run_alone(self, build: Build, name: str, test: str, seed: int) -> list[Result]:
-        if suite_of(test) in PYTHON_SUITES:
-            return check_pytest.run(build, name, [test], 1, seed)
-        return check_meson.run(build, suite_of(test), [test], seed)
-
-    def run_failed_seed(self, build: Build, seed: int, number: int, test: str) -> None:
-        with self.step(f"{build.name}: {test} with DUST_SEED={seed}"):
-            for result in self.run_alone(build, f"seed-{seed}-{number}", test, seed):
-                result.failures = [f"with DUST_SEED={seed}: {text}" for text in result.failures]
-                result.missed_bound = False  # the rerun would have the usual seed
-                self.results.append(result)
-
-    def run_failed_seeds(self, builds: Sequence[Build]) -> None:
-        """At full scale, because a smaller one may leave out the case that failed, or end before its failure."""
-        with ThreadPoolExecutor(check_builds.CORES) as pool:
-            jobs = [pool.submit(self.run_failed_seed, dataclasses.replace(build, is_scaled_down=False), seed, *case)
-                    for build in builds for seed, tests in check_seeds.failed_before(TESTS).items()
-                    for case in enumerate(tests) if self.plan.includes(build.name, case[1])]
-            for job in jobs:
-                job.result()
-
-    def rerun_slow_tests(self, build: Build) -> None:
-        """A report of a sanitizer or an assertion may explain any missed bound, so it prevents all reruns."""
-        late = [result for result in self.results if result.build == build.name and result.missed_bound]
-        if len(late) > RERUNS_MAX or build.reported():
-            return
-        for number, first in enumerate(late, 1):
-            with self.step(f"{first.name}: again, alone"):
-                again = self.run_alone(build, f"again-{number}", first.test, self.seed)
-            if [(result.passed, result.failures) for result in again] == [(1, [])]:
-                first.passed, first.failures, first.unstable = 1, [], first.failures[0]
-
-    def run_lint(self) -> None:
-        with self.step("lint"):
-            if not self.plan.lint_args and "assert" not in self.plan.builds:  # the step "calls" compiles what it needs
-                Build.named("assert").configure()
-            # Beside another user's load, a low priority would get no time at all. So the short tier does without.
-            self.results.append(check_lint.run(ROOT, self.plan.lint_args, is_background=len(self.builds) > 1))
-
-    def run_debian13(self) -> None:
-        result = Result("", "debian13")
-        if reason := fresh_root.obstacle():
-            check_skips.judge(result, [check_skips.Skip("", reason)])
-        else:
-            with self.step("debian13"):
-                result = check_debian13.run(ROOT)
-        self.results.append(result)
-
-    def install(self) -> None:
-        with self.step("packages and downloads"):
-            packages = check_packages.needed(self.plan)
-            if packages and not check_builds.shell("dust_install", *packages):
-                self.fail("", "cannot install the packages that the tests need: " + " ".join(packages))
-            check_packages.fetch(self.plan)
-
-    def count_left_out(self, build: Build) -> None:
-        """CI says how much of the full tier it has not run."""
-        cases, _ = check_pytest.collect(build, PYTHON_SUITES)
-        tests = [(case.id, case.marks) for case in cases] + [(test, []) for test in check_meson.programs(build)]
-        n = sum(check_tiers.runs("second", name, *test) for name in check_tiers.BUILD_SUITES for test in tests)
-        self.steps.append(f"left out: {n} tests and programs of the second tier. `tools/check second` runs them")
-
-    def run(self) -> None:
-        with ThreadPoolExecutor(1) as background:
-            installed = background.submit(self.install)
-            usable = [build for build in self.builds if self.make(build)]
-            installed.result()
-            os.sync()  # or the members' flushes would wait for the disk to write the downloads and the builds
-            jobs = [background.submit(self.run_lint)] if self.plan.lint else []
-            jobs += [background.submit(self.run_programs, build, "sim") for build in usable]
-            for build in usable:
-                self.run_python(build)
-                self.run_programs(build, "unit")
-                self.run_programs(build, "fuzz")
-            if self.plan.tier in check_tiers.TIERS:
-                self.run_failed_seeds(usable)
-            for job in jobs:
-                job.result()
-        for build, tests in self.quiet_tests:
-            self.run_queue(build, "quiet", tests)
-        if self.plan.tier == "rest" and self.builds[0] in usable and self.plan.only is None:
-            self.count_left_out(self.builds[0])
-        if self.plan.audit and not self.builds and self.make(build := Build.named("assert")):
-            self.audit(build)
-        for build in usable:
-            self.rerun_slow_tests(build)
-            self.add(build.reported())
-            if "DUST_KEEP" not in os.environ:
-                shutil.rmtree(build.logs / "tmp", ignore_errors=True)
-        if self.plan.debian13:
-            self.run_debian13()
+@dataclass
+class Plan:
+    selections: list[Selection]
+    lint: list[str] | None = None  # its arguments
+    earlier: list[Result] = field(default_factory=list)  # these count in the last line too
 
 
-def print_outputs(results: Sequence[Result]) -> None:
-    for result in [result for result in results if result.output][:OUTPUTS_MAX]:
-        print(f"---- {result.name}")
-        lines = result.output.splitlines()
-        if len(lines) > OUTPUT_LINES:
-            lines[OUTPUT_LINES // 2:-OUTPUT_LINES // 2] = [f"[{check_results.RECORD} has all lines]"]
-        print(*(f"    {line[:1000]}" for line in lines), sep="\n")
+def parse(args: Sequence[str], last: list[Result], last_args: Sequence[str] = ()) -> Plan:
+    match args:
+        case [] | ["rest"] | ["second"]:
+            tier = args[0] if args else "short"
+            return Plan(named(tier), LINT_OF_TIER[tier], last if tier == "rest" and not last_args else [])
+        case ["second", commit]:
+            return Plan(check_tiers.second_since(commit))
+        case ["full"]:
+            return Plan(named(*check_tiers.TIERS), ["--no-analyzer"])
+        case ["soak", part] if part in PARTS:
+            return Plan(named(part), ["--tidy=only"] if part == "analyzer" else None)
+        case ["failed"]:
+            failed = [result for result in last if result.failures]
+            if not all(result.test for result in failed):
+                raise UsageError("the last check has failed outside any test, so run it again whole")
+            tests = {build: [result.test for result in failed if result.build == build] for build in BUILD_SUITES}
+            name = last_args[1] if "soak" in last_args else "failed"
+            return Plan([Selection(name, build, tests[build]) for build in tests if tests[build]],
+                        ["--no-analyzer"] if any(result.test == "lint" for result in failed) else None)
+    files = [arg for arg in args if arg not in [*BUILD_SUITES, *SUITES, "lint"]]
+    if unknown := [name for name in files if "lint" not in args or not os.path.isfile(name)]:
+        raise UsageError(f"no such command, part, build, suite or file: {' '.join(unknown)}")
+    selections = check_tiers.whole_suites([a for a in args if a in BUILD_SUITES], [a for a in args if a in SUITES])
+    return Plan(selections, ["--no-analyzer", *files] if "lint" in args else None)
 
 
-def end_at_deadline(run: Check, record: Record) -> None:
-    """Ends this process from another thread, whatever it waits for. The guard then kills the others."""
-    say("the time is up. These processes were running:")
-    print(*check_guard.describe_processes(), *run.steps, sep="\n")
-    run.fail("", "the check was stopped at its deadline. The counts lack the steps that were running")
-    print(*check_results.last_lines(record.results + run.results), sep="\n", flush=True)
-    os._exit(1)
+def make(selection: Selection) -> bool:
+    build = Build(selection.build)
+    print(f"{selection.name}: compiling in {build.path.name}/", flush=True)
+    if selection.name == "compatibility":
+        shell("dust_unpack_last_release", str(build.path / "last-release"))
+    if not build.configure():
+        return False
+    targets = [] if selection.has_python else check_run.programs(selection).values()  # none means all
+    return shell("dust_compile", str(build.path), *targets)
 
 
-def check(plan: check_plan.Plan, record: Record, is_recorded: bool) -> int:
-    """The record may have the results of the short tier already."""
-    run = Check(plan, record.seed)
-    if is_recorded:
-        record.save(ROOT)
-    if plan.tier == "short":
-        print(SHORT_TIER, flush=True)
-    if record.seed != 1:
-        say(f"DUST_SEED={record.seed}")
-    deadline = os.environ.get("DUST_CHECK_DEADLINE")
-    timer = threading.Timer(float(deadline or 0) - time.time(), end_at_deadline, [run, record])
-    if deadline:
-        timer.start()
-    run.run()
-    timer.cancel()
-    print_outputs(run.results)
-    if record.results:
-        say("done; the times and counts below include the short tier, which ran before")
-    record.results += run.results
-    record.has_ended = True
-    if is_recorded:
-        record.save(ROOT)
-    print(*run.steps, *check_results.time_tables(record.results, dearest=10), sep="\n")
-    if plan.has_new_seeds:
-        print(*check_seeds.keep_failed(TESTS, record.results, record.seed), f"DUST_SEED={record.seed}", sep="\n")
-    print(*check_results.last_lines(record.results), sep="\n", flush=True)
-    return 1 if any(result.failures for result in record.results) else 0
+def run(selection: Selection, **variables: str) -> list[Result]:
+    """All but the simulations and the quiet tests. Half of the time of `rest` is waiting, so it has more workers."""
+    results = []
+    if selection.has_python:
+        workers = (9 if selection.name == "rest" else 5) * CORES // 2
+        results += check_run.pytest(selection, workers, "not quiet", **variables)
+    return results + check_run.meson(selection, "unit", **variables) + check_run.meson(selection, "fuzz", **variables)
 
 
-def last_record() -> Record:
-    record = check_results.load(ROOT)
-    if record is None:
-        raise check_plan.UsageError("no check has run in this tree yet")
-    return record
+def run_alone(selection: Selection, test: str, **variables: str) -> list[Result]:
+    alone = replace(selection, tests=[test])
+    return check_run.pytest(alone, 1, **variables) if alone.has_python else run(alone, **variables)
 
 
-def prepare(args: list[str]) -> tuple[check_plan.Plan, Record]:
-    if args == ["failed"]:
-        last = last_record()
-        plan = check_plan.parse(last.args)
-        plan.narrow_to(last)
-        return plan, Record(last.args, last.seed)
-    plan = check_plan.parse(args)
-    text = os.environ.get("DUST_SEED") or str(random.randrange(1 << 20, 1 << 30) if plan.has_new_seeds else 1)
-    if not text.isdecimal() or int(text) == 0:
-        raise check_plan.UsageError(f"DUST_SEED must be a positive number, not {text!r}")
-    short = check_results.load(ROOT) if plan.tier == "rest" else None
-    if short is not None and short.args == [] and short.has_ended:
-        return plan, Record(["full"], int(text), results=short.results)  # `failed` then finds the tests of both
-    return plan, Record(args, int(text))
+def run_failed_seeds(selection: Selection) -> list[Result]:
+    """At full scale, because a smaller one may leave out the case that failed, or end before its failure."""
+    lines = re.findall(r"^(\d+) (.*)", (ROOT / "tests/failed_seeds.txt").read_text(), re.M)
+    with ThreadPoolExecutor(CORES) as pool:
+        jobs = {pool.submit(run_alone, selection, test, DUST_SEED=seed, DUST_SCALE="1"): seed for seed, test in lines
+                if suite_of(test) in selection.suites and selection.markers}
+    return [replace(result, missed_bound=False, failures=[f"with DUST_SEED={seed}: {text}" for text in result.failures])
+            for job, seed in jobs.items() for result in job.result()]
+
+
+def keep_failed_seeds(results: Sequence[Result]) -> None:
+    for result in [result for result in results if result.failures]:
+        commands = re.findall(r"^ +again: (.*?)(?: --verbose)?$", result.output, re.M)[:5]  # of a simulation
+        lines = [f"{os.environ['DUST_SEED']} {result.test}"] if result.is_seeded else commands
+        with (ROOT / ("tests" if result.is_seeded else "tests/sim") / "failed_seeds.txt").open("a") as file:
+            file.writelines(line + "\n" for line in lines)
+
+
+def end_build(build: Build, results: list[Result]) -> None:
+    """Adds the reports of sanitizers and assertions. Without any, a test that has only missed a bound runs again."""
+    reports = {path.name: text for path in build.reports.iterdir() if (text := path.read_text(errors="replace"))}
+    for name, text in reports.items():
+        summary = re.findall(r"^SUMMARY: (.*)", text, re.M) or text.strip().splitlines()
+        results.append(Result(build.name, failures=[f"{urllib.parse.unquote(name)}: {summary[0]}"], output=text))
+    late = [r for r in results if r.build == build.name and r.missed_bound and not r.unstable]
+    for first in late if len(late) <= RERUNS_MAX and not reports else []:
+        if [result.passed for result in run_alone(Selection("again", build.name, []), first.test)] == [1]:
+            first.passed, first.failures, first.unstable = 1, [], first.failures[0]
+    if "DUST_KEEP" not in os.environ:
+        shutil.rmtree(build.logs / "tmp", ignore_errors=True)
+
+
+def install(selections: Sequence[Selection]) -> list[Result]:
+    packages, commands = check_packages.needed(selections)
+    if packages and not shell("dust_install", *packages):
+        return [Result("", failures=["cannot install the packages that the tests need: " + " ".join(packages)])]
+    for command in commands:
+        subprocess.run(["timeout", "900", *command.split()], cwd=ROOT, stdout=subprocess.DEVNULL)
+    return []
+
+
+def check(plan: Plan, results: list[Result]) -> None:
+    builds = [Build(name) for name in dict.fromkeys(selection.build for selection in plan.selections)]
+    for build in builds:
+        build.clear_logs()
+    with ThreadPoolExecutor(1) as background:
+        installed = background.submit(install, plan.selections)
+        usable = [selection for selection in plan.selections if make(selection)]
+        results += [Result(s.build, failures=["it does not build"]) for s in plan.selections if s not in usable]
+        results += installed.result()
+        os.sync()  # or the members' flushes would wait for the disk to write the downloads and the builds
+        if plan.lint is not None and not builds:  # its step "calls" compiles what it needs
+            Build("assert").configure()
+
+        # Beside another user's load, a low priority would get no time at all. So the short tier does without.
+        jobs = [background.submit(check_run.lint, plan.lint, len(builds) > 1)] if plan.lint is not None else []
+        jobs += [background.submit(check_run.meson, selection, "sim") for selection in usable]
+        for selection in usable:
+            results += run(selection) + run_failed_seeds(selection)
+        results += [result for job in jobs for result in job.result()]
+    for selection in [selection for selection in usable if selection.has_python]:
+        results += check_run.pytest(selection, CORES, "quiet")
+    for build in builds:
+        end_build(build, results)
+
+
+def report(results: Sequence[Result]) -> int:
+    for result in [result for result in results if result.output][:30]:
+        print(f"---- {result.build} {result.test}", *result.output.splitlines()[-100:], sep="\n    ")
+    failures = [f"FAILED: {r.build} {r.test}: {text}" for r in results for text in r.failures]
+    skips = [f"SKIPPED: {r.build} {r.test}: {text}" for r in results for text in r.skips]
+    print(*skips, *failures, *(f"UNSTABLE: {r.build} {r.test}: {r.unstable}" for r in results if r.unstable), sep="\n")
+    print(f"{sum(r.passed for r in results)} passed, {len(failures)} failed, {len(skips)} skipped", flush=True)
+    return int(bool(failures))
+
+
+def end_at_deadline(results: Sequence[Result]) -> None:
+    for process in psutil.Process(os.getppid()).children(recursive=True):
+        with contextlib.suppress(psutil.Error):
+            print(process.pid, process.environ().get("PYTEST_CURRENT_TEST", ""), " ".join(process.cmdline())[:200])
+    os._exit(report([*results, Result("", failures=["the deadline has come, with the processes above running"])]))
+
+
+def run_and_report(plan: Plan, args: Sequence[str]) -> int:
+    results, seed = plan.earlier, os.environ["DUST_SEED"]
+    if deadline := os.environ.get("DUST_CHECK_DEADLINE"):
+        signal.signal(signal.SIGALRM, lambda *_: end_at_deadline(results))
+        signal.alarm(max(1, int(float(deadline) - time.time())))
+    check(plan, results)
+    if "soak" in args:
+        keep_failed_seeds(results)
+        print(f"DUST_SEED={seed}")
+    if plan.selections:
+        RECORD.write_text(json.dumps({"args": args, "seed": seed, "results": list(map(asdict, results))}))
+    return report(results)
+
+
+def guarded(work: Callable[[], int]) -> int:
+    """Does the work in a child. This process inherits what the tests orphan, and kills whatever is left at the end."""
+    ctypes.CDLL(None).prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    if (child := os.fork()) == 0:
+        return work()
+    try:
+        for number in signal.SIGTERM, signal.SIGHUP:
+            signal.signal(number, lambda number, _: sys.exit(128 + number))
+        while (ended := os.wait())[0] != child:
+            pass
+        return int(ended[1] != 0)
+    finally:
+        while left := psutil.Process().children(recursive=True):
+            for process in left:
+                with contextlib.suppress(psutil.Error):
+                    process.kill()
+            os.wait()
 
 
 def main(args: list[str]) -> int:
+    record = json.loads(RECORD.read_text()) if RECORD.exists() else {"args": [], "seed": "1", "results": []}
+    last = [Result(**fields) for fields in record["results"]]
     if "--help" in args or "-h" in args:
-        print(check_plan.USAGE)
-        return 0
-    try:
-        if args == ["times"]:
-            results = last_record().results
-            check_schedule.write_times(TESTS / "times.txt", results)
-            print(*check_results.time_tables(results, dearest=50), sep="\n")
-            return 0
-        plan, record = prepare(args)
-        is_recorded = bool(plan.builds) or (plan.debian13 and not fresh_root.obstacle()) or args == ["failed"]
-        if is_recorded or plan.audit:
-            check_results.lock(ROOT)
-    except check_plan.UsageError as e:
-        print(f"tools/check: {e}\n{check_plan.USAGE}", file=sys.stderr)
-        return 2
-    except check_results.Busy as e:
-        print(f"tools/check: {e}", file=sys.stderr)
-        return 2
-    return check_guard.run(lambda: check(plan, record, is_recorded))
+        print(USAGE)
+    elif args == ["times"]:
+        for result in sorted(last, key=lambda result: -result.seconds)[:50]:
+            print(f"{result.seconds:6.1f} s  {result.build} {result.test}")
+    elif args == ["tiers"]:
+        print(*map(check_run.count, [s for s in named(*check_tiers.TIERS) if Build(s.build).logs.exists()]), sep="\n")
+    else:
+        plan = parse(args, last, record["args"])
+        new_seed = random.randrange(1 << 20, 1 << 30) if "soak" in args else 1
+        os.environ.setdefault("DUST_SEED", record["seed"] if args == ["failed"] else str(new_seed))
+        return guarded(lambda: run_and_report(plan, args))
+    return 0
 
 
 if __name__ == "__main__":
-    sys.exit(main(sys.argv[1:]))
+    try:
+        sys.exit(main(sys.argv[1:]))
+    except UsageError as error:
+        print(f"tools/check: {error}\n{USAGE}", file=sys.stderr)
+        sys.exit(2)

@@ -1,16 +1,10 @@
 """The builds that tools/check tests: how each is made, and what its tests find in their environment."""
 import os
-import re
 import shutil
 import subprocess
-import urllib.parse
-from collections.abc import Sequence
-from dataclasses import dataclass, field
-from pathlib import Path
 
-from check_results import Result
+from check_tiers import ROOT
 
-ROOT = Path(__file__).resolve().parents[2]
 CORES = int(os.environ.get("DUST_CHECK_JOBS") or min(len(os.sched_getaffinity(0)), 8))
 # -O1 compiles in little more than half the time of -O2. -g1 saves another sixth, and still gives a stack's lines.
 WITH_ASSERTIONS = ["-Db_ndebug=false", "-Doptimization=1", "-Ddebug=false", "-Dc_args=-g1"]
@@ -24,15 +18,6 @@ OPTIONS = {
 }
 RUNTIMES = {"asan": "libasan.so", "tsan": "libtsan.so"}
 SANITIZER_SLOW = 4  # DUST_SLOW
-SCALE_WITH_ASSERTIONS = 0.25  # DUST_SCALE. The release build has the tests' full counts and sizes.
-
-# Linux shares the processors among sessions first, so a low priority has to be set for the session as well.
-LOWER_PRIORITY = "echo 19 2>/dev/null >/proc/self/autogroup; renice -n 19 -p $$ >/dev/null"
-
-
-def in_background(argv: Sequence[str]) -> list[str]:
-    """The command line for work that gets only the processor time that the tests leave."""
-    return ["setsid", "--wait", "sh", "-c", LOWER_PRIORITY + '; exec "$@"', "sh", *argv]
 
 
 def shell(function: str, *args: str) -> bool:
@@ -41,46 +26,22 @@ def shell(function: str, *args: str) -> bool:
     return subprocess.run(argv, cwd=ROOT, stdin=subprocess.DEVNULL).returncode == 0
 
 
-@dataclass
 class Build:
-    name: str
-    path: Path
-    prefix: list[str] = field(default_factory=list)  # for the command lines of its programs
-    is_scaled_down: bool = True  # if it has assertions
-    has_old_tests: bool = False  # it is tested with the last release's tests
-
-    @staticmethod
-    def named(name: str, has_old_tests: bool = False) -> "Build":
-        return Build(name, ROOT / ("build" if name == "normal" else f"build-{name}"), has_old_tests=has_old_tests)
-
-    @property
-    def tests_root(self) -> Path:
-        """The tree with its Python tests."""
-        return self.path / "last-release" if self.has_old_tests else ROOT
-
-    @property
-    def scale(self) -> str:
-        has_assertions = WITH_ASSERTIONS[0] in OPTIONS[self.name]
-        return os.environ.get("DUST_SCALE", str(SCALE_WITH_ASSERTIONS if has_assertions and self.is_scaled_down else 1))
-
-    @property
-    def logs(self) -> Path:
-        return self.path / "check"
-
-    @property
-    def reports(self) -> Path:
-        """Sanitizers and failed assertions leave files here, also if the test does not notice them."""
-        return self.logs / "reports"
+    def __init__(self, name: str) -> None:
+        self.name = name
+        self.path = ROOT / ("build" if name == "normal" else f"build-{name}")
+        self.logs = self.path / "check"
+        self.reports = self.logs / "reports"  # of sanitizers and failed assertions, also if the test does not notice
+        self.prefix = ["setarch", "-R"] if name in RUNTIMES else []  # some kernels' random addresses break sanitizers
 
     def clear_logs(self) -> None:
         shutil.rmtree(self.logs, ignore_errors=True)
-        self.reports.mkdir(parents=True, exist_ok=True)
+        (self.logs / "tmp/memory").mkdir(parents=True, exist_ok=True)
+        self.reports.mkdir(exist_ok=True)
         self.reports.chmod(0o1777)  # some tests run dust as another user
 
     def configure(self) -> bool:
         options = OPTIONS[self.name]
-        if self.has_old_tests and not shell("dust_unpack_last_release", str(self.tests_root)):
-            return False
         if self.name == "cowsql":
             fetched = subprocess.run([ROOT / "tools/dev/fetch-cowsql"], stdout=subprocess.PIPE, text=True)
             if fetched.returncode != 0:
@@ -94,37 +55,13 @@ class Build:
             options = [*options, f"-Dc_link_args={[str(handler)]}"]
         return shell("dust_configure", str(self.path), *options)
 
-    def compile(self, targets: Sequence[str]) -> bool:
-        return shell("dust_compile", str(self.path), *targets)
-
-    def find_prefix(self) -> bool:
-        """Whether the programs of this build run here. On some kernels, sanitizers need fixed addresses."""
-        if self.name not in RUNTIMES:
-            return True
-        probe = [str(self.path / "tests/autoext"), ":memory:", "SELECT 1"]
-        prefixes: list[list[str]] = [[], ["setarch", os.uname().machine, "-R"]]
-        for prefix in prefixes:
-            self.prefix = prefix
-            runs = (subprocess.run(["timeout", "60", *self.prefix, *probe], capture_output=True, text=True,
-                                   stdin=subprocess.DEVNULL) for _ in range(5))
-            if all(run.stdout == "1\nok\n" for run in runs):
-                return True
-        return False
-
-    def program_environment(self) -> dict[str, str]:
-        """A unit test is a whole program, so its reports go to its output, and leaks count."""
-        return {
-            "CMOCKA_MESSAGE_OUTPUT": "TAP",
-            "DUST_SCALE": self.scale,
-            "ASAN_OPTIONS": "exitcode=66",
-            "UBSAN_OPTIONS": "print_stacktrace=1:halt_on_error=1:exitcode=66",
-            "LSAN_OPTIONS": f"suppressions={ROOT}/tests/lsan.supp",
-            "TSAN_OPTIONS": f"exitcode=66:second_deadlock_stack=1:history_size=4:suppressions={ROOT}/tests/tsan.supp",
-        }
+    def environment(self) -> dict[str, str]:
+        """The release build has the tests' full counts and sizes."""
+        return {"DUST_SCALE": "1" if self.name == "normal" else "0.25", **os.environ}
 
     def python_environment(self) -> dict[str, str]:
-        variables = {"DUST_LIB": str(self.path / "libdust.so"), "DUST_TMP": str(self.logs / "tmp"),
-                     "DUST_SCALE": self.scale, "PYTHONHASHSEED": "0", "PYTHONDONTWRITEBYTECODE": "1"}
+        variables = {**self.environment(), "DUST_LIB": str(self.path / "libdust.so"), "PYTHONHASHSEED": "0",
+                     "DUST_TMP": str(self.logs / "tmp"), "PYTHONDONTWRITEBYTECODE": "1"}
         if self.name not in RUNTIMES:
             return variables
         runtime = subprocess.check_output(["gcc", "-print-file-name=" + RUNTIMES[self.name]], text=True)
@@ -137,19 +74,7 @@ class Build:
             # harmless because it has no malloc.
             "ASAN_OPTIONS": f"detect_leaks=0:abort_on_error=0:verify_asan_link_order=0:exitcode=66:{log}",
             "UBSAN_OPTIONS": f"print_stacktrace=1:{log}",
-            "LSAN_OPTIONS": self.program_environment()["LSAN_OPTIONS"],
+            "LSAN_OPTIONS": f"suppressions={ROOT}/tests/lsan.supp",
             # A member's threads are joined after all exit handlers (ext/member/registry.c), so after TSan has looked.
-            "TSAN_OPTIONS": f"{self.program_environment()['TSAN_OPTIONS']}:report_thread_leaks=0:{log}",
+            "TSAN_OPTIONS": f"report_thread_leaks=0:history_size=4:suppressions={ROOT}/tests/tsan.supp:{log}",
         }
-
-    def reported(self) -> list[Result]:
-        """A failure for each report of a sanitizer or of an assertion."""
-        results = []
-        for path in sorted(self.reports.iterdir()):
-            if text := path.read_text(errors="replace"):
-                summary = re.search(r"^SUMMARY: (.*)", text, re.M)
-                test = re.search(r" failed in (tests/.*?)(@[\w-]+)? \(\w+\)$", text, re.M) or re.match(
-                    r"(tests/.*)\.\d+$", urllib.parse.unquote(path.name))
-                results.append(Result(self.name, test[1] if test else "", output=text[:8000],
-                                      failures=[summary[1] if summary else text.strip().partition("\n")[0]]))
-        return results

@@ -1,42 +1,34 @@
-"""The pytest plugin behind tools/check. It lists the tests, runs a given list in its order, and adds to the report
-each test's processor time and whether it only missed a bound on time."""
+"""The pytest plugin of all suites. It gives each test one tier, orders and groups the tests for pytest-xdist, and
+adds to the report whether a test has only missed a bound on time."""
 # The decorator of pytest's hooks has no type annotations in Debian 12, and neither has cluster.py.
 # mypy: allow-untyped-decorators, allow-untyped-calls
 import contextlib
 import gc
-import inspect
-import json
 import os
 import random
 import re
 import signal
 import subprocess
 import urllib.parse
+import zlib
 from collections.abc import Generator
-from pathlib import Path
 from typing import Any
 
 import pytest
 
-import check_tiers
 import cluster
 import seeds
 from deadline import TooSlow
 
+TIERS = ["short", "rest", "second", "soak"]
+TIER_OF_SUITE = {"docs": "short", "packages": "soak",
+                 **dict.fromkeys(["changes", "clients", "deploy", "faults", "http", "nth", "tools"], "second")}
+WHOLLY_SANITIZED = ["sql", "http", "archive", "changes"]
+
 CRASH_SIGNALS = {signal.SIGABRT, signal.SIGBUS, signal.SIGFPE, signal.SIGILL, signal.SIGSEGV, signal.SIGSYS}
 CRASH_TEXT = re.compile(r"Assertion .* failed|Sanitizer|Segmentation fault|Bus error|Aborted|SIG(ABRT|BUS|FPE|ILL|SEGV)"
                         r"|signal (4|6|7|8|11)\b")
-SANITIZER_OPTIONS = {name: os.environ[name] for name in ("ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS")
-                     if name in os.environ}
-DISK = os.environ.get("DUST_TMP", "")
-
-files_with_shared_fixtures: set[Path] = set()
-
-
-def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--list-into", metavar="FILE", help="with --collect-only: describe the tests there, as JSON")
-    parser.addoption("--run-list", metavar="FILE", help="run only the tests in this JSON list, in its order")
-    parser.addoption("--tmpfs", metavar="DIR", help="the DUST_TMP of the tests that need no disk")
+GIVEN = dict(os.environ)
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -45,7 +37,14 @@ def pytest_configure(config: pytest.Config) -> None:
         os.setsid()
 
 
-# ---- selection ----
+def tier_of(item: Any) -> str:
+    """The closest marker decides. One with arguments is only for those cases."""
+    is_imported = item.function.__module__ != item.module.__name__
+    for mark in (item.parent if is_imported else item).iter_markers():
+        if mark.name in TIERS and (not mark.args or item.callspec.id in mark.args):
+            return str(mark.name)
+    return TIER_OF_SUITE.get(item.path.parent.name, "second" if item.get_closest_marker("quiet") else "rest")
+
 
 def group_of(item: Any) -> str:
     """Tests that share a costly fixture have the same group, and run in one worker. Empty for all others."""
@@ -56,41 +55,28 @@ def group_of(item: Any) -> str:
     return "-".join([item.path.stem, *(str(indices[name]) for name in shared if name in indices)]) if shared else ""
 
 
-def id_of(item: pytest.Item) -> str:
-    """pytest-xdist appends the group to the node id."""
-    return item.nodeid.removesuffix("@" + group_of(item))
-
-
 @pytest.hookimpl(tryfirst=True)
-def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    for item in items:
-        if group := group_of(item):
-            item.add_marker(pytest.mark.xdist_group(group))
-            files_with_shared_fixtures.add(item.path)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[Any]) -> None:
+    for item, tier in [(item, tier_of(item)) for item in items]:
+        for node in item.listchain():
+            node.own_markers = [mark for mark in node.own_markers if mark.name not in TIERS]
+        item.add_marker(tier)
+        if item.path.parent.name in WHOLLY_SANITIZED:
+            item.add_marker("sanitize")
+        item.plain_id, item.group = item.nodeid, group_of(item)  # pytest-xdist appends the group to the node id
+        if item.group:
+            item.add_marker(pytest.mark.xdist_group(item.group))
 
+    # What takes long begins first. The rest is mixed, in a fixed way, so that tests that compute run beside tests that
+    # wait. Members that get no processor lose their leadership.
+    if hasattr(config, "workerinput"):
+        items.sort(key=lambda item: (not item.group, not item.group and not item.get_closest_marker("long"),
+                                     zlib.crc32((item.group or item.nodeid).encode())))
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_collection_finish(session: pytest.Session) -> None:
-    if path := session.config.getoption("--run-list"):
-        by_id = {id_of(item): item for item in session.items}
-        session.items[:] = [by_id[test] for test in json.loads(Path(path).read_text()) if test in by_id]
-    if path := session.config.getoption("--list-into"):
-        Path(path).write_text(json.dumps([describe(item) for item in session.items]))
-
-
-def describe(item: Any) -> dict[str, object]:
-    code = inspect.unwrap(item.function).__code__
-    return {"id": id_of(item), "group": group_of(item), "marks": sorted({mark.name for mark in item.iter_markers()}),
-            "definition": f"{os.path.relpath(code.co_filename, item.config.rootpath)}:{code.co_firstlineno}"}
-
-
-# ---- one test ----
 
 def is_missed_bound(error: BaseException | None) -> bool:
     """A bound that is missed while another failure is being handled does not count."""
-    if not isinstance(error, TooSlow):
-        return False
-    return error.__context__ is None or is_missed_bound(error.__context__)
+    return isinstance(error, TooSlow) and (error.__context__ is None or is_missed_bound(error.__context__))
 
 
 def has_crashed(report: pytest.TestReport) -> bool:
@@ -102,18 +88,12 @@ def has_crashed(report: pytest.TestReport) -> bool:
 
 
 def set_variables(item: Any) -> None:
-    function = urllib.parse.quote(item.nodeid.partition("::")[0] + "::" + item.originalname, safe="")
-    for name, options in SANITIZER_OPTIONS.items():  # a report's file is named after its test
-        os.environ[name] = options.replace("/reports/sanitizer", f"/reports/{function}")
-    if tmpfs := item.config.getoption("--tmpfs"):
-        # The short tier uses the disk, so that CI also tests on a real file system.
-        needs_disk = item.get_closest_marker("disk") or check_tiers.is_short("assert", id_of(item))
-        os.environ["DUST_TMP"] = DISK if needs_disk else tmpfs
-
-
-def processor_seconds() -> float:
-    """Of this process and the children that it has waited for."""
-    return sum(os.times()[:4])
+    function = urllib.parse.quote(item.plain_id.partition("[")[0], safe="")
+    for name in {"ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"} & set(GIVEN):  # a report is named after its test
+        os.environ[name] = GIVEN[name].replace("/reports/sanitizer", f"/reports/{function}")
+    if "DUST_TMPFS" in GIVEN:  # the short tier uses the disk, so that CI also tests on a real file system
+        needs_disk = item.get_closest_marker("disk") or item.get_closest_marker("short")
+        os.environ["DUST_TMP"] = GIVEN["DUST_TMP" if needs_disk else "DUST_TMPFS"]
 
 
 def kill_leftovers() -> None:
@@ -125,15 +105,15 @@ def kill_leftovers() -> None:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_protocol(item: Any, nextitem: pytest.Item | None) -> Generator[None, None, None]:
-    item.processor_seconds_before = processor_seconds()
+def pytest_runtest_protocol(item: Any, nextitem: Any) -> Generator[None, None, None]:
     item.errors_were_bounds = []
-    item.user_properties.append(("id", id_of(item)))
-    random.seed(id_of(item))
+    item.user_properties.append(("id", item.plain_id))
+    random.seed(item.plain_id)
     seeds.was_drawn = False
     set_variables(item)
     yield
-    keeps_fixtures = nextitem is not None and nextitem.path == item.path and item.path in files_with_shared_fixtures
+    stays_in_file = nextitem is not None and nextitem.path == item.path
+    keeps_fixtures = stays_in_file and any(other.group for other in item.session.items if other.path == item.path)
     if hasattr(item.config, "workerinput") and not keeps_fixtures:
         kill_leftovers()
         cluster.release_ports()
@@ -146,7 +126,5 @@ def pytest_runtest_makereport(item: Any, call: pytest.CallInfo[None]) -> Generat
         error = call.excinfo.value if call.excinfo else None
         item.errors_were_bounds.append(is_missed_bound(error) and not has_crashed(report))
     if call.when == "teardown":
-        report.user_properties += [
-            ("processor_seconds", round(processor_seconds() - item.processor_seconds_before, 2)),
-            ("missed_bound", bool(item.errors_were_bounds) and all(item.errors_were_bounds)),
-            ("is_seeded", seeds.was_drawn)]
+        missed_bound = bool(item.errors_were_bounds) and all(item.errors_were_bounds)
+        report.user_properties += [("missed_bound", missed_bound), ("is_seeded", seeds.was_drawn)]

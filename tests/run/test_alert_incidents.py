@@ -11,6 +11,8 @@ from alert_receiver import SECRET, Receiver
 from cluster import wait_until
 from settling import settle
 
+pytestmark = pytest.mark.soak(reason="It waits 20 minutes for real alerts. unit/alert has a model of them.")
+
 LONGER_THAN_AN_ALERT_S = 50  # nothing shows that no message is to come
 
 

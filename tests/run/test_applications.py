@@ -242,6 +242,7 @@ def cut(site, former):
     return successor
 
 
+@pytest.mark.long
 def test_it_survives_a_kill_a_pause_and_a_cut(site):
     """If DUST_SCALE is below 1, only Gitea meets every fault."""
     faults = [kill, pause, cut]
@@ -257,6 +258,7 @@ class GiteaOnSharedStorage(Gitea):
     repositories = "../repositories"
 
 
+@pytest.mark.long
 @pytest.mark.parametrize("site", [GiteaOnSharedStorage], indirect=True, ids=["gitea"])
 def test_it_survives_a_hang_a_crash_and_a_bad_release(site):
     for machine in site:

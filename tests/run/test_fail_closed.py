@@ -34,6 +34,8 @@ def data(box):
     return os.path.realpath(box.path("data"))
 
 
+@pytest.mark.second
+@pytest.mark.long
 @pytest.mark.parametrize("mode, span", scaled_pairs(["wal", "delete"], ["once", "for good"]))
 def test_a_writer_that_is_hidden_at_each_call(box, mode, span):
     member = box.member("a").create()
@@ -65,6 +67,7 @@ def test_a_writer_that_is_hidden_at_each_call(box, mode, span):
     assert {"open", "fcntl", "pread64", "pwrite64"} <= stopped_at
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("pattern, flags", [("app.db", []), ("*.db", []), ("*.db", ["--lock", "app"])])
 @pytest.mark.parametrize("directory", ["the user's", "everybody's", "given at the start"])
 def test_an_entrypoint_that_changes_user(data, pattern, flags, directory):
@@ -84,6 +87,7 @@ def test_an_entrypoint_that_changes_user(data, pattern, flags, directory):
     assert sql(db, "SELECT x FROM t") == [[1], [2]]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("change", ["os.setuid(%d)" % USER, "ctypes.CDLL(None).prctl(4, 0, 0, 0, 0)"])
 def test_a_process_that_cannot_be_inspected_gets_no_plain_file(data, change):
     os.chmod(data, 0o777)

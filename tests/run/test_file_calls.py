@@ -205,6 +205,7 @@ FIRST = {
 }
 
 
+@pytest.mark.short("aside and in-builtin")
 @WAYS
 @pytest.mark.parametrize("name", FIRST)
 def test_the_first_database(box, way, name):
@@ -265,6 +266,7 @@ for n, read in enumerate([by_tarfile, by_map, by_copyfile, in_pieces, again, aga
 """
 
 
+@pytest.mark.short("wal-1-builtin")
 @DATA_WAYS_AND_PATTERN
 @pytest.mark.parametrize("mode, size", [("delete", 1), ("wal", 1), ("wal", 5 << 20)])
 def test_a_copy_is_complete_and_writable_however_it_is_read(box, way, mode, size):
@@ -330,6 +332,7 @@ def assert_unchanged(folder):
     assert plain(folder + "/data/a.db", "SELECT x FROM t") == [("a",)]
 
 
+@pytest.mark.long
 @WAYS
 def test_without_a_majority_each_fails_and_changes_nothing(box, way):
     three = Three(box, PATTERN)

@@ -10,6 +10,8 @@ import tool
 from cluster import SqlError, plain, wait_until
 from data_machines import DataSite
 
+pytestmark = pytest.mark.second
+
 BYTES = 17 << 20
 EXIT_INCOMPLETE = 8
 SIZE = "SELECT length(x) FROM t"
@@ -43,6 +45,7 @@ def await_nothing_deferred(machine):
     assert in_store(machine, "SELECT * FROM member WHERE is_chosen") == []
 
 
+@pytest.mark.rest
 def test_an_opened_file_is_only_imported(site):
     m = start(site[0])
     assert m.query("large.db", SIZE) == [BYTES]
@@ -61,6 +64,7 @@ def test_a_joiners_files_do_not_replace_it(site):
     assert m.starts() == 1
 
 
+@pytest.mark.rest
 def test_a_backup_has_it(box, site):
     m = start(site[0])
     tool.run("backup", box.path("backup/"), str(m.data))

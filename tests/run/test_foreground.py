@@ -40,6 +40,7 @@ def own_sqlite(tmp_path_factory):
     return build
 
 
+@pytest.mark.short("static")
 @pytest.mark.parametrize("flags", [[], ["-static"]], ids=["dynamic", "static"])
 def test_a_program_with_its_own_sqlite_needs_no_flag(box, own_sqlite, flags):
     tool.run("run", "--db", "./*.db", "--bind", address(), "--", own_sqlite(*flags), "app.db", cwd=box.dir)

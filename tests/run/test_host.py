@@ -61,6 +61,7 @@ def test_it_can_be_started_again_at_once_after_a_kill(box, form):
     wait_until("all have gone", lambda: not is_ready(path))
 
 
+@pytest.mark.short
 def test_a_lock_and_services_take_two_processes_besides_the_program(box):
     path = box.path("a.db")
     running = host(box, "run --lock app", path, "--bind", address(), "--http", address(), "--changes")

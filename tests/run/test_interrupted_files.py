@@ -5,10 +5,14 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
+
 import tool
 from cluster import DUST, child_env, plain, wait_until
 from data_machines import DataSite
 from sync_machines import slow_watcher
+
+pytestmark = pytest.mark.second
 
 
 def test_killed_between_the_databases_and_the_files(box):

@@ -35,6 +35,7 @@ def test_a_new_cluster_has_no_file(box, way):
     assert tool.run("run", "--db", "app.db", *way, "--", PYTHON, "-c", INSTALLER, "app.db", cwd=box.dir) == "True 0\n"
 
 
+@pytest.mark.short("False-system")
 @WAYS
 @pytest.mark.parametrize("has_data", [False, True])
 def test_a_joining_member(box, way, has_data):

@@ -56,6 +56,7 @@ WAYS = pytest.mark.parametrize("way", [[], ["--lock", "app"],
                                ids=["plain", "lock", "view"])
 
 
+@pytest.mark.short
 @WAYS
 def test_state_is_named_by_directory(box, way):
     found = finding(box, way, STATE)

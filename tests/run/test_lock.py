@@ -101,6 +101,7 @@ def test_a_majority_takes_the_first_lock_after_a_restart(box):
     tool.run("run", "--db", a.path, "--lock", "nightly", "--no-wait", "--", "true")
 
 
+@pytest.mark.short("builtin")
 def test_a_killed_machine_is_replaced(site):
     first, pid = site.start().await_copy(1)
     wait_until("the holder leads", lambda: tool.status(path_of(first))["role"] == "leader")

@@ -91,6 +91,7 @@ def await_holder(machines):
     return wait_until("Mailman answers", lambda: [each for each in machines if each.answers()], 180, 0.2)[0]
 
 
+@pytest.mark.long
 def test_it_survives_a_kill_and_a_reload(machines):
     first = await_holder(machines)
     first.run_beside(first.reload.replace("restart", "create " + LIST))

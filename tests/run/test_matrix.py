@@ -69,6 +69,7 @@ def alone(request, way_and_shape):
         yield {feature: pool.submit(run, feature) for feature in selected if feature in ALONE}
 
 
+@pytest.mark.short("view-directory-undo", "preloaded-file-auto")
 @pytest.mark.parametrize("feature", FEATURES, ids=lambda name: name.replace(" ", "_"))
 def test_cell(request, way_and_shape, feature, alone):
     refusal = refused_cells().get((*way_and_shape, feature))

@@ -12,6 +12,8 @@ from containers import Namespace
 from machines import Site
 from programs import dust_run, said
 
+pytestmark = pytest.mark.second
+
 MEGABYTES = int(os.environ.get("SLOW_LINK_MB", "8"))
 RATE = os.environ.get("SLOW_LINK_RATE", "10mbit")
 VACUUM_MB = int(os.environ.get("VACUUM_MB", "100"))
@@ -91,6 +93,7 @@ def site(box):
         yield site
 
 
+@pytest.mark.long
 @pytest.mark.skipif(os.geteuid() != 0, reason="no network namespace: it takes root")
 @pytest.mark.parametrize("writer", ["leader", "follower"])
 def test_a_large_transaction_and_a_join(site, writer):

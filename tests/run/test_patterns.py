@@ -21,6 +21,7 @@ def names(path):
     return [row["name"] for row in tool.as_json("databases", path)]
 
 
+@pytest.mark.short
 @WAYS
 @pytest.mark.parametrize("exists", [False, True])
 def test_every_database_can_be_dropped(box, way, exists):
@@ -66,6 +67,7 @@ def test_a_pattern_that_lacks_the_first_database_needs_it_named(box):
     assert leader.sql("SELECT name FROM sqlite_master") == [("of_main",)] and "new.db" in names(leader.path)
 
 
+@pytest.mark.short
 @WAYS
 @pytest.mark.parametrize("first", ["storage", "storage/main.db"])
 def test_a_command_without_an_address_adds_to_the_member(box, way, first):

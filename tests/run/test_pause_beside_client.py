@@ -1,9 +1,13 @@
 """A pause beside a client process that has closed its last connection, and keeps its attachment."""
 import shutil
 
+import pytest
+
 import tool
 from cluster import Worker
 from data_machines import DataSite, make_database
+
+pytestmark = pytest.mark.second
 
 
 def test_a_kept_attachment_neither_delays_a_pause_nor_hides_its_changes(box):

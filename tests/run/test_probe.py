@@ -3,6 +3,8 @@ import http.client
 import signal
 import socket
 
+import pytest
+
 from cluster import DUST, address, wait_until
 from machines import Machine, Site
 from pause_machines import PauseSite
@@ -67,6 +69,7 @@ def test_bad_addresses(box):
     assert not list(m.folder.iterdir())
 
 
+@pytest.mark.second
 def test_only_the_machine_with_the_application_answers_200(box):
     with PauseSite(box, 3) as site:
         probes = {m: address() for m in site}

@@ -88,6 +88,7 @@ def test_a_job_that_is_skipped_does_not_wait_for_a_server_that_has_its_majority(
     assert m.start(CRON_JOB).end() == 3
 
 
+@pytest.mark.short("0")
 @pytest.mark.parametrize("seconds", [0, 4])
 def test_every_machine_migrates(machines, seconds):
     for m in machines:

@@ -26,6 +26,8 @@ from programs import said
 from remedy_site import PROGRAM, RemedyMachine, RemedySite, make_database
 from test_in_container import CONTAINER
 
+pytestmark = pytest.mark.second
+
 TABLE = {}
 BLINDING = {"offline", "waiting", "no_leader"}  # with these, the doctor cannot see the others
 ONLY_WITH_DATA = {"fewer_voters", "fewer_machines", "fewer_archives", "archive_history_lost", "empty_directory",

@@ -136,6 +136,7 @@ def test_the_holder_is_upgraded_last(box):
         site.assert_nothing_is_lost()
 
 
+@pytest.mark.second
 @pytest.mark.parametrize("way, has_archive", [(DATA, True), (DATA, False), (FILES, True), (NO_LOCK, True),
                                               (NO_LOCK, False)],
                          ids=["data-archive", "data", "files-archive", "db-archive", "db"])
@@ -149,6 +150,7 @@ def test_the_holder_is_upgraded_first_and_killed_again(box, way, has_archive):
         site.assert_nothing_is_lost()
 
 
+@pytest.mark.second
 def test_the_doctors_of_both_releases_warn_of_nothing_new(box):
     """The upgraded members have auxiliary start records, which 0.8.0 must not take for services."""
     with Upgrade(box, [*DATA, "--changes"], has_archive=False) as site:

@@ -26,6 +26,7 @@ def site(box):
         yield machines
 
 
+@pytest.mark.long
 def test_from_one_machine_to_three_and_back(site):
     a, b, c = site
     assert "dust run --config shop -- PROGRAM" in a.set_up()
@@ -313,6 +314,8 @@ def test_an_invitation_carries_the_archive_and_the_target_of_the_alerts(site):
     assert "does not accept" in c.join(forged(invitation, "--alert touch x\n"), code=1)
 
 
+@pytest.mark.second
+@pytest.mark.long
 def test_a_rehearsal_sends_a_test_alert_and_fails_if_that_is_not_delivered(site):
     a, _, _ = site.form("--alert", f"cat >> {site[0].folder}/alerts/sent")
     assert "test alert was not delivered" in a.dust("rehearse", "--yes", code=1)

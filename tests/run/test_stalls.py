@@ -54,6 +54,7 @@ def test_it_waits_while_a_part_of_the_former_program_is_left(alone, survivor):
     alone.says("again")
 
 
+@pytest.mark.second
 def test_a_program_that_exits_after_a_steady_run_starts_again_in_place(box):
     """Its second run is short, and moves it."""
     program = "echo started >&2; test -e ran && exit 100; touch ran; sleep 63; exit 100"

@@ -40,6 +40,7 @@ def assert_one_signal(run):
     run.end()
 
 
+@pytest.mark.short("all-lock")
 @pytest.mark.parametrize("way", WAYS)
 @pytest.mark.parametrize("whom", ["all", "all, upwards", "dust run"])
 def test_the_program_gets_one_sigterm(box, way, whom):

@@ -166,6 +166,7 @@ def test_without_a_lock_it_is_restarted_in_place_and_its_own_exit_passes_through
     assert m.process.end() == -signal.SIGUSR1
 
 
+@pytest.mark.short
 def test_a_crash_and_a_bad_release_cost_no_member(box):
     a, b, c = machines = three(box, "--restart")
     b.set("bad")

@@ -172,6 +172,7 @@ def kill_during_uploads(holder, numbers, chance):
             client.join()
 
 
+@pytest.mark.long
 def test_every_acknowledged_upload_survives_a_kill(machines):
     application, numbers = machines[0].application, itertools.count(1)
     for machine in machines:

@@ -49,6 +49,7 @@ def test_the_journal_mode_of_one_connection_changes_beside_another(box):
         assert program.one("SELECT count(*) FROM t") == i + 1
 
 
+@pytest.mark.short("off-wal")
 @pytest.mark.parametrize("mode", MODES)
 @pytest.mark.parametrize("synchronous", ["off", "full"])
 def test_both_sides_see_each_commit_at_once(box, member, mode, synchronous):
@@ -97,6 +98,7 @@ def test_a_reader_keeps_its_snapshot_and_holds_nobody_up(box, member):
     assert program.sql(SUM, conn="reader") == member.sql(SUM)
 
 
+@pytest.mark.short
 @pytest.mark.sanitize
 def test_the_mode_changes_back_and_forth(box, member):
     program = through_view(box, member.path)

@@ -46,6 +46,7 @@ HOLDS_WRITE_LOCK = """
 """
 
 
+@pytest.mark.short("TRUNCATE")
 @pytest.mark.parametrize("kind", ["FULL", "RESTART", "TRUNCATE"])
 @pytest.mark.sanitize
 def test_a_checkpoint_waits_for_a_reader_and_lets_other_members_write(box, member, kind):
@@ -138,6 +139,7 @@ def test_an_exclusive_writer_does_not_overwrite_another_commit(box, member, orde
     assert program.sql("SELECT x FROM t") == member.sql("SELECT x FROM t") == [("own",), ("other",), ("again",)]
 
 
+@pytest.mark.short
 @pytest.mark.parametrize("mode", ["wal", "delete"])
 @pytest.mark.sanitize
 def test_an_exclusive_writer_is_killed(box, member, mode):
@@ -261,6 +263,7 @@ def test_a_place_that_nobody_comes_back_for_does_not_outlast_a_takeover(box, mem
 
 # ---- closing beside another connection ----
 
+@pytest.mark.short
 def test_a_close_does_not_take_another_connections_lock(box, member):
     """SQLite closes a descriptor just after it has seen that no connection has a lock. Another thread can take one
     while that call is trapped. Here the lock comes first."""

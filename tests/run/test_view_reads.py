@@ -34,6 +34,7 @@ def member(box):
 
 # ---- calls that are not trapped ----
 
+@pytest.mark.short("0-wal")
 @MODES
 @pytest.mark.parametrize("mmap_size", [0, 1 << 28])
 def test_reads_are_not_trapped_and_still_see_each_commit(box, member, mode, mmap_size):

@@ -8,6 +8,8 @@ import pytest
 import seeds
 from cluster import LIB, PYTHON, SLOW, SqlError, child_env, scaled
 
+pytestmark = pytest.mark.short
+
 FILL = """CREATE TABLE t(k INTEGER PRIMARY KEY, v, name TEXT); CREATE TABLE log(x);
           INSERT INTO t VALUES(1, 0, 'one'), (2, 0, 'two'); PRAGMA dust_transactions = auto"""
 

@@ -6,6 +6,8 @@ import pytest
 
 from cluster import LIB, address
 
+pytestmark = pytest.mark.short
+
 
 def test_inner_statement_without_its_text(m):
     """SQLite makes the text of a statement within another one anew for the hook, and gives none if it is too long."""

@@ -5,6 +5,8 @@ import pytest
 
 from cluster import SqlError
 
+pytestmark = pytest.mark.short
+
 # Fails a commit, interrupts the connection while SQLite rolls back, and releases again once the query has ended.
 INTERRUPTED = """
     import sqlite3, threading

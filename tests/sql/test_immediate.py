@@ -6,6 +6,8 @@ import pytest
 
 from cluster import wait_until
 
+pytestmark = pytest.mark.short
+
 COUNT = """
     import threading
     errors = []

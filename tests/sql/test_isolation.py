@@ -6,6 +6,8 @@ import pytest
 from cluster import SLOW, plain, scaled
 from deadline import within
 
+pytestmark = pytest.mark.short
+
 
 @pytest.fixture(params=[False, True], ids=["hook", "no hook"])
 def two(request, box):

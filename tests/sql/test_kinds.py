@@ -3,6 +3,8 @@ import pytest
 
 from cluster import plain, scaled
 
+pytestmark = pytest.mark.short
+
 
 def fts5(m):
     m.sql("CREATE VIRTUAL TABLE f USING fts5(a, b, prefix='2 3')")

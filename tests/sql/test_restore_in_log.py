@@ -1,5 +1,9 @@
 """The log names a transaction that replaced the database through SQLite's backup API."""
+import pytest
+
 from cluster import plain
+
+pytestmark = pytest.mark.short
 
 LAST = "SELECT statements FROM dust_log WHERE kind = 'transaction' ORDER BY idx DESC LIMIT 1"
 

@@ -5,6 +5,8 @@ import same
 import seeds
 from cluster import scaled
 
+pytestmark = pytest.mark.short
+
 
 @pytest.mark.parametrize("processes, seed",
                          [(1, 12), (2, 1), (3, 2), (1, 14), (1, 16), (1, 18), (2, 0)][:scaled(7, 3)])

@@ -7,6 +7,8 @@ import pytest
 
 from cluster import LIB, SqlError, address, plain
 
+pytestmark = pytest.mark.short
+
 REFUSED = re.compile("only from the program's own statement|unsafe use|non-deterministic")
 
 # The statements that store a call, and the one that would run it.

@@ -6,6 +6,8 @@ import pytest
 from cluster import SqlError, scaled, wait_until
 from deadline import within
 
+pytestmark = pytest.mark.short
+
 
 def test_commit_and_rollback(m):
     m.sql("CREATE TABLE t(id INTEGER PRIMARY KEY, x)")

@@ -1,4 +1,4 @@
-"""The parts of "tools/check soak debian13" that need no Debian root: the copy, the counts, the logs and the removal."""
+"""The parts of "tools/check soak debian13" that need no Debian root: the copy, the logs and the removal."""
 import os
 import shutil
 import sys
@@ -6,9 +6,8 @@ from pathlib import Path
 
 import pytest
 
-import check_debian13
+import debian13
 import fresh_root
-from check_results import Result
 from fresh_root import run
 
 LIB = Path(fresh_root.__file__).parent
@@ -45,7 +44,7 @@ def test_the_copy_has_the_present_files_and_its_own_history(tmp_path: Path, work
     (tree / "deleted").unlink()
 
     copy = tmp_path / "copy"
-    check_debian13.copy_tree(tree, copy)
+    debian13.copy_tree(tree, copy)
     shutil.rmtree(tmp_path / "source")
 
     assert files_in(copy) == {".gitignore": "build/\n", "changed": "new", "tools/added": "script"}
@@ -57,48 +56,15 @@ def test_the_copy_has_the_present_files_and_its_own_history(tmp_path: Path, work
 
 def test_a_tree_without_git_is_copied_without_its_builds(tmp_path: Path) -> None:
     write(tmp_path / "tree", {"tools/build.sh": "kept", "build-asan/a.o": "", "dist/a.deb": ""})
-    check_debian13.copy_tree(tmp_path / "tree", tmp_path / "copy")
+    debian13.copy_tree(tmp_path / "tree", tmp_path / "copy")
     assert files_in(tmp_path / "copy") == {"tools/build.sh": "kept"}
-
-
-@pytest.mark.parametrize("output, status, counts, failures", [
-    ("SKIPPED: a test: needs root\n5 passed, 0 failed, 1 skipped\n", 0, [10, 0, 2], []),
-    ("FAILED: lint mypy\n5 passed, 1 failed, 0 skipped\n", 1, [10, 2, 0], ["lint mypy"]),
-    ("apt-get failed\n", 1, [0, 2, 0], ["short: tools/check ended with status 1 before it printed its counts"]),
-    ("", 0, [0, 2, 0], ["short: tools/check ended with status 0 before it printed its counts"]),
-    ("5 passed, 0 failed, 0 skipped\n", 3, [10, 2, 0], ["short: tools/check ended with status 3"]),
-])
-def test_the_results_of_two_runs_add_up(tmp_path: Path, capsys: pytest.CaptureFixture[str], output: str, status: int,
-                                        counts: list[int], failures: list[str]) -> None:
-    result = Result("", "debian13")
-    for _ in range(2):
-        check_debian13.follow(["sh", "-c", f'printf %s "$0"; exit {status}', output], tmp_path / "short.log", result)
-    assert ([result.passed, len(result.failures), len(result.skips)], result.failures) == (counts, failures * 2)
-    assert (tmp_path / "short.log").read_text() == output
-    assert "passed" not in capsys.readouterr().out
-
-
-def test_the_skipped_and_the_unstable_tests_are_passed_on(tmp_path: Path) -> None:
-    result = Result("", "debian13")
-    output = "SKIPPED: normal deploy upgrade test_it: needs root\nUNSTABLE: a test: late\n"
-    output += "0 passed, 0 failed, 1 skipped\n"
-    check_debian13.follow(["printf", output], tmp_path / "short.log", result)
-    assert result.skips == ["normal deploy upgrade test_it: needs root"] and result.unstable == "a test: late"
 
 
 def test_logs_are_kept_and_programs_are_not(tmp_path: Path) -> None:
     logs = {"build/apt.log": "a", "build/check/http-data.log": "b", "build-asan/check/unit-log.san.7": "c"}
     write(tmp_path / "copy", {**logs, "build/libdust.so": "", "build/check/tmp/box/app.db": ""})
-    check_debian13.move_logs(tmp_path / "copy", tmp_path / "logs")
+    debian13.move_logs(tmp_path / "copy", tmp_path / "logs")
     assert files_in(tmp_path / "logs") == logs
-
-
-def test_without_privileges_the_step_is_one_skip() -> None:
-    root = os.geteuid() == 0
-    unprivileged = ["setpriv", "--bounding-set", "-sys_admin", "--inh-caps", "-sys_admin"] if root else []
-    reason = "needs the privilege to create namespaces" if root else "needs root"
-    lines = run(*unprivileged, sys.executable, "-B", LIB / "check.py", "soak", "debian13").splitlines()
-    assert lines[-2:] == [f"SKIPPED: debian13: {reason}", "0 passed, 0 failed, 1 skipped"]
 
 
 def test_a_root_is_not_deleted_while_a_folder_is_mounted_in_it(tmp_path: Path) -> None:

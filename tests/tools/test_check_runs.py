@@ -1,4 +1,6 @@
 """tools/check from start to end, on a small project: what it counts, what it runs again, and what it leaves behind."""
+import contextlib
+import fcntl
 import os
 import shutil
 import signal
@@ -9,7 +11,7 @@ from pathlib import Path
 
 import pytest
 
-from check_builds import ROOT
+from check_tiers import ROOT
 from cluster import SLOW, wait_until
 
 PROJECT = """project('dust', 'c')
@@ -40,13 +42,12 @@ def miss_bound():
 class Project:
     def __init__(self, root, tests):
         self.root = root
-        for name in ("tests/command", "tools/dev", "runs"):
+        for name in ("tests/command", "tools/dev", "runs", "build"):
             (root / name).mkdir(parents=True)
         shutil.copytree(ROOT / "tests/lib", root / "tests/lib")
-        for name in ("tests/conftest.py", "tools/dev/lib.sh", "pyproject.toml"):
+        for name in ("tests/conftest.py", "tools/dev/lib.sh", "pyproject.toml", "tests/tiers.ini"):
             shutil.copy(ROOT / name, root / name)
-        for name in ("tests/smoke.txt", "tests/times.txt"):
-            (root / name).touch()
+        (root / "tests/failed_seeds.txt").touch()
         (root / "meson.build").write_text(PROJECT)
         (root / "asserts.c").write_text("#include <assert.h>\nint main(void) { assert(1 + 1 == 3); }\n")
         (root / SAMPLE).write_text(PRELUDE + tests)
@@ -82,6 +83,7 @@ def test_a_test_that_only_missed_a_deadline_passes_as_unstable(tmp_path):
 def test_no_other_failure_is_run_again_until_that_is_asked_for(tmp_path):
     project = Project(tmp_path, """
 def test_good(first): pass
+@pytest.mark.long  # before the crash, whose process a worker would still find
 def test_always_late(first): miss_bound()
 def test_wrong_result(first): assert not first
 def test_late_after_a_wrong_result(first):
@@ -122,7 +124,7 @@ def test_late(first): first and miss_bound()
 """)
     status, lines = project.check("command")
     assert (status, lines[-1], project.runs()["test_late"]) == (1, "1 passed, 2 failed, 0 skipped", 1)
-    assert lines[1].startswith("FAILED: test_restarts_its_member: ../asserts.c:2: main: Assertion `1 + 1 == 3' failed")
+    assert any("Assertion `1 + 1 == 3' failed" in line and "test_restarts_its_member" in line for line in lines)
 
 
 def test_a_worker_that_dies_and_a_file_that_cannot_be_imported_fail_the_check(tmp_path):
@@ -153,7 +155,7 @@ def test_expected(): assert False
         "1 passed, 3 failed, 1 skipped"])
 
 
-@pytest.mark.parametrize("how", ["ends", "SIGTERM", "SIGINT", "SIGKILL"])
+@pytest.mark.parametrize("how", ["ends", "SIGTERM", "SIGINT"])
 def test_no_process_outlives_the_check(tmp_path, how):
     check = Project(tmp_path, f"""
 def test_starts_a_daemon():
@@ -163,7 +165,7 @@ def test_starts_a_daemon():
     wait_until("the test runs", (tmp_path / "pids").exists, 200)
     if how != "ends":
         os.killpg(check.pid, getattr(signal, how))
-    check.communicate(timeout=60 * SLOW)  # the guard has the pipe open until it exits
+    check.communicate(timeout=60 * SLOW)
     assert (check.returncode == 0) == (how == "ends")
     assert [pid for pid in (tmp_path / "pids").read_text().split() if Path("/proc", pid).exists()] == []
 
@@ -175,3 +177,33 @@ def test_a_check_that_hangs_ends_at_its_deadline(tmp_path):
     output = check.communicate(timeout=60 * SLOW)[0]
     assert check.returncode == 1 and " sleep 600\n" in output, output
     assert output.endswith("\n0 passed, 1 failed, 0 skipped\n")
+
+
+def test_a_second_check_in_the_tree_is_refused():
+    (ROOT / "build").mkdir(exist_ok=True)
+    with open(ROOT / "build/check.lock", "w") as lock:
+        with contextlib.suppress(BlockingIOError):  # the check that runs this test has it
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        second = subprocess.run([ROOT / "tools/check", "tiers"], capture_output=True, text=True)
+    assert second.returncode != 0 and "another check is running" in second.stderr
+
+
+def test_the_closest_marker_gives_a_test_its_one_tier(tmp_path):
+    Project(tmp_path, """
+pytestmark = pytest.mark.second
+def test_of_the_file(): pass
+@pytest.mark.short("b")
+@pytest.mark.parametrize("case", "ab")
+def test_cases(case): pass
+""")
+    (tmp_path / "tests/command/test_other.py").write_text(
+        "import pytest\nfrom test_sample import test_cases\n@pytest.mark.quiet\ndef test_quiet(): pass\n")
+
+    def tests_of(tier):
+        listed = subprocess.run([sys.executable, "-B", "-m", "pytest", "--collect-only", "-q", "-m", tier],
+                                cwd=tmp_path, capture_output=True, text=True).stdout
+        return [line.removeprefix("tests/command/test_") for line in listed.splitlines() if "::" in line]
+
+    assert tests_of("short") == ["sample.py::test_cases[b]"]
+    assert tests_of("rest") == ["other.py::test_cases[a]", "other.py::test_cases[b]"]
+    assert tests_of("second") == ["other.py::test_quiet", "sample.py::test_of_the_file", "sample.py::test_cases[a]"]

@@ -7,6 +7,8 @@ import pytest
 
 from cluster import SLOW
 
+pytestmark = pytest.mark.short
+
 ROOT = Path(__file__).resolve().parents[2]
 PROGRAMS = ["dirname", "uname", "cc", "pkg-config", "meson", "ninja", "sqlite3"]
 

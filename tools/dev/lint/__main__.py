@@ -60,16 +60,12 @@ def main() -> int:
                         help="whether to run clang-tidy, which takes most of the time (default: yes)")
     parser.add_argument("--no-analyzer", action="store_true",
                         help="leave out clang's static analyzer, which takes most of clang-tidy's time")
-    parser.add_argument("--unreleased", action="store_true",
-                        help="check only the files that have changed since the last release, if git can tell")
     args = parser.parse_args()
     tree = Tree(args.root)
     named = [tree.relative(os.path.realpath(name)) for name in args.files]
     for name, path in zip(args.files, named):
         if path.startswith("../") or not (tree.root / path).is_file():
             parser.error(f"{name} is not a file in {tree.root}")
-    if args.unreleased:
-        named = tree.unreleased_files()
 
     counts: Counter[str] = Counter()
     for outcome in steps(tree, named, args.tidy, not args.no_analyzer):

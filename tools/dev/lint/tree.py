@@ -42,15 +42,6 @@ class Tree:
         paths = self._walk() if listed is None else listed.split("\0")
         return sorted({path for path in paths if (self.root / path).is_file()})
 
-    def unreleased_files(self) -> list[str]:
-        """The files that differ from the last release's; none if git cannot tell."""
-        _, release = self.run("bash", "-c", '. tools/dev/lib.sh; echo "$dust_last_release"')
-        same = self.git("ls-tree", "-rz", "--name-only", release.strip()) if self.has_git else None
-        changed = self.git("diff", "-z", "--name-only", "--no-renames", release.strip(), "--")
-        if same is None or changed is None:
-            return []
-        return sorted(set(self.files()) - (set(same.split("\0")) - set(changed.split("\0"))))
-
     def _walk(self) -> list[str]:
         """The files on disk, less those whose name, or whose folder's name, matches a line of the top .gitignore."""
         ignore = self.root / ".gitignore"
