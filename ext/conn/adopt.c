@@ -12,7 +12,7 @@
 #include "vfs/file/broken.h"
 #include "vfs/file/checkpoint_reader.h"
 #include "vfs/file/private_cache.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
 
 /* SQLite's own in-memory journal grows with the transaction. A connection whose VFS is dust's now can use dust's
  * journal, which does not. If the switch fails, it keeps SQLite's. */

@@ -14,7 +14,7 @@
 #include "vfs/file/cksumvfs.h"
 #include "vfs/file/private_cache.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 
 #define BUSY_MS 5000
 #define SQLITE_WITH_TXN_STATE 3034000

@@ -15,7 +15,7 @@
 #include "ext/member/registry.h"
 #include "ext/util/sqlite_api.h"
 #include "vfs/file/file.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 
 static _Thread_local struct database_options opening; /* of the file that this thread is opening */
 

@@ -15,10 +15,10 @@
 #include "ext/member/opener.h"
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/path.h"
-#include "vfs/util/sync_names.h"
 
 /* Opens op->first, with the options of the database that was asked for. */
 static int open_first(struct opening *op, bool is_probe, struct hosted **out, struct err *e)

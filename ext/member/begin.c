@@ -37,10 +37,10 @@
 #include "vfs/format/mark.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/file_time.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 
 #define PREPARE_BUSY_MS 5000
 #define PREPARE_RETRY_MS 1000u

@@ -10,8 +10,8 @@
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/place.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/place.h"
 
 static bool has_member_file(const char *path)
 {

@@ -12,7 +12,7 @@
 
 #include "ext/member/fd_marking.h"
 #include "ext/member/opener.h"
-#include "vfs/util/own_fds.h"
+#include "vfs/paths/own_fds.h"
 #include "vfs/util/rebind.h"
 
 #define OPENED_MEANWHILE_MAX 64u /* by dust's threads, above the highest marked descriptor */

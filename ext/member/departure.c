@@ -6,7 +6,7 @@
 
 #include "ext/util/leaving.h"
 #include "raft/identity/database_name.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 static struct departures seen_here;
 static atomic_bool has_requested;

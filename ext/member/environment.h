@@ -21,7 +21,7 @@ int environment_read(struct sqlite_lib *lib, const char *path, struct start_opti
 int environment_find_member(
     const char *path, const struct start_options *o, char first[FIRST_PATH_SIZE], struct err *e);
 
-/* The member of `dust run --data`, for a path that its scope has (vfs/util/data_scope.h). */
+/* The member of `dust run --data`, for a path that its scope has (vfs/paths/data_scope.h). */
 int environment_find_data_member(const char *path, char first[FIRST_PATH_SIZE], struct err *e);
 
 /* Does the database at this full path become a member, or a database of one, given the value of `member` in its URI? */

@@ -9,8 +9,8 @@
 #include <unistd.h>
 #include <uv.h>
 
+#include "vfs/paths/own_fds.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/own_fds.h"
 #include "vfs/util/rebind.h"
 
 enum result { RETURNS_FD, FILLS_PAIR, RETURNS_DIR, RETURNS_FILE };

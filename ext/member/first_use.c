@@ -8,8 +8,8 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/file/file.h"
 #include "vfs/file/layout.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/store/head_facts.h"
-#include "vfs/util/placeholder.h"
 
 static enum opener opener(void)
 {

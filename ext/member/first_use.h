@@ -1,4 +1,4 @@
-/* first_use - when a member's file is a placeholder (vfs/util/placeholder.h), and which open gives it its real name.
+/* first_use - when a member's file is a placeholder (vfs/paths/placeholder.h), and which open gives it its real name.
  *
  * Only `dust run` creates one, for a first database that is missing. Then an open goes as follows:
  *

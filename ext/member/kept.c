@@ -9,7 +9,7 @@
 
 #include "ext/member/option_table.h"
 #include "raft/util/smallfile.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
 

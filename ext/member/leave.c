@@ -19,7 +19,7 @@
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 
 #define QUEUE_LOOK_NS 10000000
 

@@ -12,9 +12,9 @@
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/format/lineage.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/placeholder.h"
 
 static bool is_missing(const char *path, const char *suffix)
 {

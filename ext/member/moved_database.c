@@ -9,7 +9,7 @@
 #include "raft/node/database_calls.h"
 #include "raft/node/node.h"
 #include "raft/node/rename_calls.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/off_stack.h"
 
 struct move {

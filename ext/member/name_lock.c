@@ -6,10 +6,10 @@
 #include <unistd.h>
 #include <xxhash.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/path.h"
-#include "vfs/util/patterns.h"
 
 static int open_directory(const char *path)
 {

@@ -29,10 +29,10 @@
 #include "raft/identity/database_name.h"
 #include "vfs/file/lib.h"
 #include "vfs/format/lineage.h"
+#include "vfs/paths/own_fds.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/own_fds.h"
 #include "vfs/util/path.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define BUSY_MS 5000

@@ -43,13 +43,13 @@
 #include "ext/util/sqlite_api.h"
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/feed_files.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/feed_files.h"
 #include "vfs/util/off_stack.h"
 #include "vfs/util/path.h"
-#include "vfs/util/placeholder.h"
 
 #define ADDRESS_WAIT_MS 3000u /* for an idle host process to notice that its data directory was set aside */
 #define CREATOR_WAIT_MS 15000u

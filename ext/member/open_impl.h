@@ -7,8 +7,8 @@
 #include "ext/member/open.h"
 #include "raft/identity/database_name.h"
 #include "raft/identity/owning_member.h"
+#include "vfs/paths/place.h"
 #include "vfs/util/path.h"
-#include "vfs/util/place.h"
 
 /* One call of open_member. */
 struct opening {

@@ -16,10 +16,10 @@
 #include "ext/util/sqlite_api.h"
 #include "raft/identity/label.h"
 #include "raft/identity/owning_member.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/placeholder.h"
 
 /* Is this process refused this access to the path? Only a definite refusal counts. Any other failure is left for the
  * open to report. */

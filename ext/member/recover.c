@@ -6,7 +6,7 @@
  *     4. the other voters in it are called: if they and this one would be a majority, the cluster is not lost
  *     5. the copy is checkpointed, its marks are taken off, its folder is removed: dest is an ordinary database
  *
- * All that happens under another name (vfs/util/partial.h), so a crash leaves nothing in the way of the next try. src is as it
+ * All that happens under another name (vfs/paths/partial.h), so a crash leaves nothing in the way of the next try. src is as it
  * was at any time. */
 #include "ext/member/recover.h"
 
@@ -32,14 +32,14 @@
 #include "vfs/format/lineage.h"
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_rights.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/own_fds.h"
-#include "vfs/util/partial.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/own_fds.h"
+#include "vfs/paths/partial.h"
+#include "vfs/paths/placeholder.h"
 
 #define CHUNK 65536
 #define SECTOR 512

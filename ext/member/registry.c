@@ -58,9 +58,9 @@
 #include "vfs/file/up_to_date.h"
 #include "vfs/ipc/attachment.h"
 #include "vfs/ipc/link.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/place.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/place.h"
 
 #define HAND_OVER_MS 500u
 #define FIRST_SNAPSHOT_MS 5000u

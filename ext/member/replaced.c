@@ -30,11 +30,11 @@
 #include "raft/identity/root.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/ipc/attachment.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/database_parts.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/database_parts.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/placeholder.h"
 
 #define NAME_SIZE (PATH_SIZE + 32)
 #define WALK_FDS_MAX 4 /* that nftw may keep open */

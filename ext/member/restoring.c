@@ -12,9 +12,9 @@
 
 #include "ext/member/name_lock.h"
 #include "ext/util/folder.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/path.h"
 
 #define NAME_SIZE (PATH_SIZE + 32)

@@ -31,9 +31,9 @@
 #include "vfs/ipc/takeover.h"
 #include "vfs/store/last_change.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/tree.h"
 
 #define ATTACH_MS 15000u /* for a host that is just starting */

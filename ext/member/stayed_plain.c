@@ -10,8 +10,8 @@
 #include "raft/identity/matches.h"
 #include "raft/identity/member.h"
 #include "raft/util/address_input.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/thread.h"
 
 #define TYPO_WAIT_MS 2000

@@ -14,7 +14,7 @@
 #include "vfs/format/mark.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/partial.h"
+#include "vfs/paths/partial.h"
 #include "vfs/util/path.h"
 
 #define STEP_PAGES 256

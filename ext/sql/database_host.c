@@ -12,9 +12,9 @@
 #include "raft/node/database_calls.h"
 #include "raft/node/rename_calls.h"
 #include "vfs/file/fencing.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/path.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
 
 #define OPEN_CALL "added databases"
 

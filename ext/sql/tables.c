@@ -29,7 +29,7 @@
 #include "vfs/store/read_lease.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 #define SHORT_MEMBERS_COLUMNS 9U /* that the command asks for without a connection (tools/dust/member_state.c) */

@@ -10,13 +10,13 @@
 
 #include "raft/util/smallfile.h"
 #include "vfs/disk/hostlock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/feed_files.h"
+#include "vfs/paths/feed_files.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/open_sign.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/open_sign.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 /* Make the folder in which a file lies know durably what is in it. */

@@ -4,8 +4,8 @@
 #include <limits.h>
 #include <unistd.h>
 
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define LISTENERS_AT ((off_t)16) /* each locks the byte at its id from here */

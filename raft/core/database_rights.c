@@ -6,10 +6,10 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_rights.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/placeholder.h"
 
 /* Who can pass through the directory that the first `len` bytes of this path name? False: it does not exist. */
 static bool read_passage(const char *path, size_t len, struct shared_rights *out)

@@ -37,11 +37,11 @@
 #include "raft/core/state.h"
 #include "raft/util/smallfile.h"
 #include "vfs/format/page_sum.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/array.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/ownership.h"
 
 #define MAGIC "dustrgt1"
 #define OFF_CLUSTER 8

@@ -6,9 +6,9 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/paths/ownership.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/ownership.h"
 
 #define PIECE_BYTES 16384
 

@@ -14,7 +14,7 @@
 #ifndef DUST_RAFT_DATABASES_FOLDER_CLAIMS_H
 #define DUST_RAFT_DATABASES_FOLDER_CLAIMS_H
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/err.h"
 
 #define FOLDER_CLAIM ".claim" DATA_SUFFIX

@@ -6,7 +6,7 @@
 #include "raft/core/state.h"
 #include "raft/identity/label.h"
 #include "raft/replication/catalog.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* Answers once the labelled file is no longer a dropped or renamed database's. The call's bytes are the label. A
  * dropped database keeps its row until its files are out of the way. */

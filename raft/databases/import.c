@@ -34,12 +34,12 @@
 #include "vfs/disk/unmark.h"
 #include "vfs/file/cksumvfs.h"
 #include "vfs/format/new_header.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/plain_notes.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/plain_notes.h"
-#include "vfs/util/sync_names.h"
 
 #define RESEND_MS 500U
 #define RESEND_DOUBLINGS_MAX 2U

@@ -17,9 +17,9 @@
 #include "raft/libraft/inside.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/smallfile.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
 
 #define CALL_MS 1000U
 #define NUMBER_SIZE 16

@@ -4,7 +4,7 @@
 #include "raft/core/state.h"
 #include "raft/databases/database_cache.h"
 #include "raft/replication/catalog.h"
-#include "vfs/util/hand_out_mark.h"
+#include "vfs/paths/hand_out_mark.h"
 
 static void follow_run(struct node *n, struct job *job)
 {

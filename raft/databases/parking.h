@@ -1,4 +1,4 @@
-/* parking - makes a running member follow the mark of a pause (vfs/util/hand_out_mark.h). */
+/* parking - makes a running member follow the mark of a pause (vfs/paths/hand_out_mark.h). */
 #ifndef DUST_RAFT_DATABASES_PARKING_H
 #define DUST_RAFT_DATABASES_PARKING_H
 

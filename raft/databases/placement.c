@@ -38,18 +38,18 @@
 #include "raft/util/smallfile.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/former_databases.h"
+#include "vfs/paths/hand_out_mark.h"
+#include "vfs/paths/open_sign.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/file_rights.h"
-#include "vfs/util/former_databases.h"
-#include "vfs/util/hand_out_mark.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/open_sign.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define OWN_PATH_SIZE (PATH_SIZE + 32)
@@ -375,7 +375,7 @@ static int set_aside(const struct placement *p, const char *path, const char *st
     return rv == DUST_OK ? remove_directory(path, e) : rv;
 }
 
-/* As set_aside, but with --data the file is left for `dust run` to collect (vfs/util/former_databases.h). It is made
+/* As set_aside, but with --data the file is left for `dust run` to collect (vfs/paths/former_databases.h). It is made
  * plain under a name that a second attempt finds again. */
 static int set_dropped_aside(const struct placement *p, const char *path, const char *stem, uint64_t id, struct err *e)
 {

@@ -25,8 +25,8 @@
 #include "raft/net/messages.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/work.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/sync_names.h"
 
 #define ROUND_MS 1000U
 #define ROUND_MAX 1000U

@@ -12,10 +12,10 @@
 #include "raft/membership/versions.h"
 #include "raft/util/work.h"
 #include "vfs/format/page_sum.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 
 #define PERIOD_MS 1000U
 #define CALL_MS 1000U

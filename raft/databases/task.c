@@ -14,9 +14,9 @@
 #include "raft/replication/catalog.h"
 #include "vfs/db/overwritten.h"
 #include "vfs/ipc/takeover.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 
 static void remove_store(const struct database *db)
 {

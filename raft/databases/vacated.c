@@ -6,10 +6,10 @@
 #include <sys/stat.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 
 #define ID_SIZE 8
 

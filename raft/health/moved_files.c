@@ -12,8 +12,8 @@
 
 #include "raft/core/state.h"
 #include "raft/util/work.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 
 #define CHECK_TICKS 50u
 

@@ -7,9 +7,9 @@
 
 #include "raft/core/health_table.h"
 #include "raft/util/work.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
 
 #define SLOW_US 100000U
 #define DECAY_MAX 4U /* a quicker flush divides the estimate by at most this */

@@ -12,8 +12,8 @@
 #include "raft/identity/start_values.h"
 #include "raft/replication/archivers.h"
 #include "raft/util/work.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 
 #define PERIOD_MS 1000U
 #define URL_LIFETIME_MS 5000U

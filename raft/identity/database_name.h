@@ -7,9 +7,9 @@
 #include <stddef.h>
 #include <string.h>
 
+#include "vfs/paths/path_kind.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/err.h"
-#include "vfs/util/path_kind.h"
-#include "vfs/util/patterns.h"
 
 #define DATABASE_NAME_MAX 200 /* bytes, without the NUL */
 #define DATABASE_DEPTH_MAX 8  /* parts of a name, the file's own included */

@@ -5,10 +5,10 @@
 #include <sys/stat.h>
 
 #include "raft/identity/database_name.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/path_kind.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/path_kind.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/wildcard.h"
 
 #define NEAR_DEPTH 4U

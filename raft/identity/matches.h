@@ -1,4 +1,4 @@
-/* matches - finds the members and the files that a list of patterns (vfs/util/patterns.h) stands for.
+/* matches - finds the members and the files that a list of patterns (vfs/paths/patterns.h) stands for.
  *
  * The patterns are first expanded as a shell would, which is cheap and follows symbolic links. Because a wildcard also matches
  * '/', a longer reach then walks the directories below them. A path can be visited more than once. No state; any thread. */

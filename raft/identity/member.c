@@ -43,7 +43,7 @@
 #include <string.h>
 
 #include "raft/util/smallfile.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/off_stack.h"
 
 #define FORMAT 1

@@ -7,7 +7,7 @@
 
 #include "raft/identity/member.h"
 #include "raft/identity/root.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/off_stack.h"
 
 struct search {

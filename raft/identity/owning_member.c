@@ -10,9 +10,9 @@
 #include "raft/identity/moved_label.h"
 #include "raft/identity/root.h"
 #include "raft/util/address_input.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/patterns.h"
 
 bool member_has_data_directory(const char *path)
 {

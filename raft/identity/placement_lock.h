@@ -10,7 +10,7 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* `first` is the member's first database, and `operation` is LOCK_SH or LOCK_EX. Returns -1 if the member has never had an added
  * database, and so has no store of files either. */

@@ -9,9 +9,9 @@
 
 #include "raft/identity/database_name.h"
 #include "raft/util/smallfile.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/patterns.h"
 
 #define FILE_NAME "root"
 

@@ -6,8 +6,8 @@
 #include <xxhash.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/off_stack.h"
 
 #define WORD 8U

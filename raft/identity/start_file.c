@@ -6,10 +6,10 @@
 #include <sys/stat.h>
 #include <xxhash.h>
 
+#include "vfs/paths/ownership.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/tree.h"
 
 #define SERVICE_PREFIX DATA_STARTED "-"

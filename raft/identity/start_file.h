@@ -24,7 +24,7 @@
 #include <stdint.h>
 
 #include "raft/identity/start_record.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* All zeros: closed. */
 struct start_file {

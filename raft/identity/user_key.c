@@ -11,9 +11,9 @@
 #include <unistd.h>
 
 #include "raft/util/smallfile.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/placeholder.h"
 #include "vfs/util/typed.h"
 
 #define OPEN_FLAGS (O_CLOEXEC | O_NOFOLLOW | O_NONBLOCK)

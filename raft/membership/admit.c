@@ -42,7 +42,7 @@
 #include "raft/membership/versions.h"
 #include "raft/replication/catalog.h"
 #include "raft/util/codes.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/text_match.h"
 
 #define DEAD_TIMEOUTS 2    /* election timeouts of silence, after which a member may be replaced */

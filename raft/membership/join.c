@@ -29,7 +29,7 @@
 #include "raft/membership/versions.h"
 #include "raft/net/messages.h"
 #include "raft/transfer/receiver.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
 

@@ -15,8 +15,8 @@
 #include "raft/replication/checkpointer.h"
 #include "raft/replication/fsm.h"
 #include "raft/transfer/receiver.h"
+#include "vfs/paths/hand_out_mark.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/hand_out_mark.h"
 
 #define HOW_TO_LIST "see `dust databases` or the table dust_databases"
 #define ATTEMPT_MS 1200U /* longer than it takes to notice that a file is back */

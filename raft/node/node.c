@@ -38,9 +38,9 @@
 #include "raft/util/codes.h"
 #include "raft/util/work.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/hand_out_mark.h"
+#include "vfs/paths/hand_out_mark.h"
 #include "vfs/util/thread.h"
 
 #define CLOSE_LIMIT_MS 3000u

@@ -42,8 +42,8 @@
 #include "raft/transfer/receiver.h"
 #include "raft/transfer/sender.h"
 #include "raft/util/work.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 
 #define WAIT_FIRST_MS 300u
 #define WAIT_MAX_MS 5000u

@@ -17,7 +17,7 @@
 #include "raft/storage/snapshot.h"
 #include "raft/storage/storage.h"
 #include "raft/util/work.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/thread.h"
 
 /* ---- who the others are ---- */

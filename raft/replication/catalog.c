@@ -30,9 +30,9 @@
 #include "raft/replication/heads.h"
 #include "raft/replication/name_records.h"
 #include "raft/replication/renames.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/array.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
 
 #define OWED_PATIENCE_MS 10000U /* without a row being saved */
 #define SNAPSHOT_PAUSE_MS 2000U /* after a snapshot was given up */

@@ -23,7 +23,7 @@
 #include "raft/replication/retention.h"
 #include "raft/storage/descriptor.h"
 #include "raft/storage/storage.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #pragma GCC diagnostic ignored "-Wframe-larger-than=" /* the large frames are on the event loop's stack */
 

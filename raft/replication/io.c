@@ -24,8 +24,8 @@
 #include "raft/util/codes.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 
 #define RESERVED 16u
 #define HERE_BYTES ((size_t)128 << 10) /* the loop itself writes no more than that (log_write) */

@@ -37,7 +37,7 @@
 #include "vfs/store/read_lease.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define RESEND_MS 300u
 #define RESEND_MAX_MS 5000u

@@ -9,7 +9,7 @@
 #include "raft/storage/log_impl.h"
 #include "raft/util/smallfile.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/path.h"
 
 #define CHUNK ((size_t)256 << 10)

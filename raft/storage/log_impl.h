@@ -7,7 +7,7 @@
 #include "raft/storage/batch.h"
 #include "raft/storage/log.h"
 #include "raft/storage/spill.h"
-#include "vfs/util/place.h"
+#include "vfs/paths/place.h"
 
 #ifndef LOG_FILE_BYTES /* the simulation has smaller ones, and fewer */
 #define LOG_FILE_BYTES ((size_t)4 << 20)

@@ -16,8 +16,8 @@
 
 #include "raft/util/smallfile.h"
 #include "vfs/format/page_sum.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 
 #define FILE_NAME "names"
 #define OFF_INDEX 16U

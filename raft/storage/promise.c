@@ -12,7 +12,7 @@
 
 #include "vfs/util/bytes.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/path.h"
 
 #define SIZE 64

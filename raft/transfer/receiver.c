@@ -54,10 +54,10 @@
 #include "raft/replication/submit.h"
 #include "raft/util/work.h"
 #include "vfs/db/writing.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/store/txn.h"
 #include "vfs/util/array.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
 
 #define RETRY_MS 1000u
 #define TRIES_MAX 10

@@ -9,7 +9,7 @@
 
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/path.h"
 
 #define NAME_MAX_SHOWN 160

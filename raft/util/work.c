@@ -5,7 +5,7 @@
 #include <pthread.h>
 #include <stdlib.h>
 
-#include "vfs/util/own_fds.h"
+#include "vfs/paths/own_fds.h"
 #include "vfs/util/thread.h"
 
 struct work_list {
@@ -129,7 +129,7 @@ static void leave_in_children(void)
     pthread_atfork(NULL, NULL, own_fds_leave);
 }
 
-/* Calls uv_loop_init so that the descriptors which it opens count as dust's (vfs/util/own_fds.h). With the first loop,
+/* Calls uv_loop_init so that the descriptors which it opens count as dust's (vfs/paths/own_fds.h). With the first loop,
  * libuv also makes a pipe, and registers a handler that replaces it in each forked child. Such handlers run in the
  * order of their registration, so that pipe is dust's too. */
 static int init_own_loop(uv_loop_t *loop)

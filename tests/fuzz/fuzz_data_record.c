@@ -6,7 +6,7 @@
 
 #include "tests/fuzz/data_dir_files.h"
 #include "tools/run/data_record.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 static struct input record;
 static unsigned n_local_paths;

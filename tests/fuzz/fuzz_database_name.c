@@ -1,6 +1,6 @@
 /* raft/database_name: the input is a name. It is judged a second time here, from the rules. An accepted name leads
  * below the root, is the only spelling of its path, and is no file of dust's or SQLite's own. Whether a directory
- * is dust's depends on what is in it (vfs/util/path_kind.h), unless it is hidden. */
+ * is dust's depends on what is in it (vfs/paths/path_kind.h), unless it is hidden. */
 #include "raft/identity/database_name.h"
 #include "tests/fuzz/fuzz.h"
 

@@ -16,8 +16,8 @@
 #include "tools/view/view_impl.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/data_dir.h"
 
 #define STEPS_MAX 40
 #define FILE_BYTES_MAX ((rlim_t)16 << 20)

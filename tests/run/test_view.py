@@ -325,7 +325,7 @@ def test_a_storm_of_signals_repeats_no_commit(box, member):
     assert member.sql("SELECT x FROM t") == [(i,) for i in range(300)]
 
 
-# The filter does not see this call (vfs/util/untrapped.h).
+# The filter does not see this call (vfs/paths/untrapped.h).
 UNSEEN_LOCK = """
     import ctypes, fcntl, struct
     kind, byte, is_taken = arg

@@ -17,9 +17,9 @@
 #include "tools/dust/examination.h"
 #include "tools/dust/short_command.h"
 #include "vfs/ipc/attachment.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/run_variables.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/run_variables.h"
 #include "vfs/util/thread.h"
 
 #define CALM_PERIOD_MS 10000

@@ -18,7 +18,7 @@
 #include "tools/dust/port_keeper.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/stop.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 static const struct archive_module *restoring; /* for abandon() */
 static char work[RESTORED_PATH_SIZE];

@@ -20,7 +20,7 @@
 #include "tools/dust/database_path.h"
 #include "tools/dust/flags.h"
 #include "tools/dust/known_archives.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 static struct known_archives known;
 

@@ -34,8 +34,8 @@
 #include "tools/dust/saved_owners.h"
 #include "tools/dust/unfinished.h"
 #include "tools/file_replication/overlap.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/sync_names.h"
 
 #define LISTED "FROM temp.dust_databases WHERE state != 'importing'"
 

@@ -6,9 +6,9 @@
 #include "tools/common/complain.h"
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/query.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/sync_names.h"
 
 #define LOOK_MS 50
 

@@ -1,7 +1,7 @@
 /* backup_packs - copies the packs that belong to the copy of a store's index (tools/file_replication/packs.h).
  *
  * They need not be held at the index's moment: rows are only added to a pack, so a later copy has all that the index refers to. One
- * that is dropped meanwhile is read from the file that the drop leaves (vfs/util/pack_files.h). */
+ * that is dropped meanwhile is read from the file that the drop leaves (vfs/paths/pack_files.h). */
 #ifndef DUST_TOOLS_BACKUP_BACKUP_PACKS_H
 #define DUST_TOOLS_BACKUP_BACKUP_PACKS_H
 

@@ -12,8 +12,8 @@
 #include "tools/common/complain.h"
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/sync_names.h"
 
 #define ATTEMPTS 200
 

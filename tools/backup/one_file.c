@@ -22,7 +22,7 @@
 #include "tools/dust/stop.h"
 #include "tools/file_replication/export.h"
 #include "tools/file_replication/saved_path.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 #define DOWNLOADS 2                 /* each takes up to 16 MB */

@@ -14,8 +14,8 @@
 #include "tools/changes/rows/schema.h"
 #include "tools/common/complain.h"
 #include "tools/dust/archive_library.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/similar.h"
-#include "vfs/util/sync_names.h"
 
 /* What is kept about one database. */
 struct state {

@@ -14,8 +14,8 @@
 #include "tools/dust/checkpoint_status.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wall_clock.h"
 

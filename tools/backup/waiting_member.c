@@ -12,7 +12,7 @@
 #include "tools/dust/query.h"
 #include "tools/file_replication/excluded_path.h"
 #include "tools/file_replication/settings.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define HOLDER "SELECT printf('member %d at %s', member, address) FROM temp.dust_locks WHERE name = ? AND NOT is_self"
 #define IS_ONLY_HOLDER "SELECT count(*) = 1 AND id = (SELECT holder FROM state) FROM temp.dust_members"

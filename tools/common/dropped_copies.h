@@ -15,7 +15,7 @@ struct dropped_copy {
 void dropped_copies_visit(const char *first, const char *directory, uint64_t until_ms,
     void (*visit)(void *ctx, const struct dropped_copy *copy), void *ctx);
 
-/* At the start of `dust run --data`. It records the copies that the member has made without a record (vfs/util/path_kind.h). */
+/* At the start of `dust run --data`. It records the copies that the member has made without a record (vfs/paths/path_kind.h). */
 void dropped_copies_begin_records(const char *first, const char *directory, bool is_new_member);
 
 #endif

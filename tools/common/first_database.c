@@ -9,7 +9,7 @@
 #include "raft/identity/owning_member.h"
 #include "raft/identity/root.h"
 #include "tools/common/member_path.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/text_match.h"
 
 static bool join(char *out, const char *dir, const char *name)

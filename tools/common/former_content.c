@@ -7,10 +7,10 @@
 #include <sys/statvfs.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/hand_out_mark.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/hand_out_mark.h"
-#include "vfs/util/ownership.h"
 
 #define DIRECTORY_FLAGS (O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)
 #define RESERVE_MAX ((int64_t)2 << 30)

@@ -15,7 +15,7 @@
 #include <stdint.h>
 #include <time.h>
 
-#include "vfs/util/sync_names.h" /* FORMER_CONTENT_DIR */
+#include "vfs/paths/sync_names.h" /* FORMER_CONTENT_DIR */
 
 #define FORMER_CONTENT_MINUTE "%Y-%m-%dT%H-%MZ"
 #define FORMER_VERSIONS_MAX 1000U /* of one name in a minute */

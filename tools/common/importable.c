@@ -5,9 +5,9 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/common/member_path.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/patterns.h"
 
 bool has_reserved_name(const char *path)
 {

@@ -11,13 +11,13 @@
 #include <unistd.h>
 
 #include "vfs/format/mark.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/path_kind.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/bytes.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/numbers.h"
-#include "vfs/util/path_kind.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/timespec.h"
 

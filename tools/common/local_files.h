@@ -15,7 +15,7 @@
 
 #include <stdbool.h>
 
-#include "vfs/util/run_variables.h"
+#include "vfs/paths/run_variables.h"
 
 #define COVERED_VARIABLE "LIBDUST_RUN_COVERED" /* the directories of --files, whose files are not noted */
 #define LOCAL_FILES_MAX 32U

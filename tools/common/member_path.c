@@ -7,9 +7,9 @@
 #include <unistd.h>
 
 #include "vfs/format/mark.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/open_sign.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/open_sign.h"
+#include "vfs/paths/placeholder.h"
 
 const char *real_path(const char *path, char out[REAL_PATH_SIZE])
 {

@@ -9,7 +9,7 @@
 #include "raft/identity/member.h"
 #include "raft/util/smallfile.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/tree.h"
 
 #define FORMAT 2U /* 1 has no mark after its last database */

@@ -16,8 +16,8 @@
 
 #include <stdint.h>
 
+#include "vfs/paths/hand_out_mark.h"
 #include "vfs/util/err.h"
-#include "vfs/util/hand_out_mark.h"
 
 #define PAUSE_RECORD PAUSE_FILE_PREFIX "record"
 #define LEFT_RECORD SYNC_FILE_PREFIX "left" /* tools/pause/left_databases.h */

@@ -4,8 +4,8 @@
 
 #include "tools/database_file/flush_request.h"
 #include "tools/database_file/names.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
 
 bool deferred_files_may_exist(const char *first)
 {

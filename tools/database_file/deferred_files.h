@@ -6,7 +6,7 @@
 
 #include <stdbool.h>
 
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define DEFERRAL_MIN_BYTES (16 << 20) /* a smaller file is stored in a moment */
 

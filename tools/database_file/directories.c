@@ -23,9 +23,9 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/operations.h"
 #include "tools/database_file/rename_intent.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/file_rights.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 

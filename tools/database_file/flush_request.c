@@ -13,7 +13,7 @@
 #include "tools/common/local_files.h"
 #include "tools/database_file/mappings.h"
 #include "tools/database_file/names.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define LOOK_MS 200 /* between two tests of whether the answer is still wanted */

@@ -21,7 +21,7 @@
 #include <sys/stat.h>
 #include <sys/types.h>
 
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define FLUSH_SOCKETS_MAX 64U
 #define FLUSH_NOT_REPLICATED (-1) /* as an answer: the holder has nothing to do with the file */

@@ -8,9 +8,9 @@
 
 #include "raft/identity/database_name.h"
 #include "tools/database_file/names.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/tree.h"
 
 struct handover {

@@ -11,10 +11,10 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/store/head_facts.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/timespec.h"
 #include "vfs/util/tree.h"
 

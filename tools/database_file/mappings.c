@@ -8,8 +8,8 @@
 #include <sys/sysmacros.h>
 #include <unistd.h>
 
+#include "vfs/paths/untrapped.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/untrapped.h"
 
 #define LINE_BYTES 2048
 #define HEXADECIMAL 16

@@ -8,14 +8,14 @@
 
 #include "raft/databases/folder_claims.h"
 #include "raft/identity/database_name.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/store/head_facts.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
 #include "vfs/util/file_tests.h"
 #include "vfs/util/numbers.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define HASH_BASIS UINT64_C(14695981039346656037)

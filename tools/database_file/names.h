@@ -7,8 +7,8 @@
 #include <stddef.h>
 #include <stdint.h>
 
+#include "vfs/paths/path_kind.h"
 #include "vfs/util/path.h"
-#include "vfs/util/path_kind.h"
 
 /* Does the path have a data directory? The file itself may be missing. */
 bool names_is_member(const char *path);

@@ -17,14 +17,14 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/settle.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/former_databases.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/former_databases.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 
 #define SET_ASIDE_MAX 1000000U
 

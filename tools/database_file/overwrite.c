@@ -14,10 +14,10 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/settle.h"
 #include "tools/database_file/staging.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/acl.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 
 #define ATTEMPTS 8
 #define OPEN_AGAIN (-2)

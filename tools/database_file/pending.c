@@ -10,9 +10,9 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/placeholder.h"
 #include "vfs/util/tree.h"
 
 #define HELD_BYTE ((off_t)1 << 62)

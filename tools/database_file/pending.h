@@ -20,7 +20,7 @@
 #include <stdbool.h>
 #include <stdint.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* These follow the note's name. */
 #define PENDING_STAGED ".db"

@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define BETWEEN '\t' /* no database's name has a control character */

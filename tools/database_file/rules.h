@@ -6,7 +6,7 @@
 #include <stdint.h>
 #include <sys/types.h>
 
-#include "vfs/util/run_variables.h"
+#include "vfs/paths/run_variables.h"
 
 #define FILES_PASS (-1)
 #define FILES_SPARE_SUFFIX "-restoring.partial" /* for a file on its way. No database can have such a name */

@@ -18,9 +18,9 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/staging.h"
 #include "vfs/format/mark.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/placeholder.h"
 
 #define PARTIAL_S 3600
 #define WRITER_LOOK_MS 10

@@ -6,8 +6,8 @@
 
 #include "tools/common/unnamed_file.h"
 #include "tools/database_file/content.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/acl.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define STEP_BYTES ((uint64_t)1 << 20)

@@ -14,9 +14,9 @@
 #include "tools/common/processes.h"
 #include "tools/database_file/cluster.h"
 #include "tools/database_file/content.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/thread.h"
 #include "vfs/util/timespec.h"
 

@@ -9,8 +9,8 @@
 
 #include "tools/database_file/names.h"
 #include "tools/database_file/pending.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/patterns.h"
 
 #define AFTER_STAGED (&PENDING_SOCKET[sizeof PENDING_STAGED - 1])
 

@@ -4,7 +4,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/shell_word.h"
 #include "tools/doctor/remedy.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* What a member does for a lock. The later in this list, the less it lacks to run the program. */
 enum part {

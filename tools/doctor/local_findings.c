@@ -20,13 +20,13 @@
 #include "tools/doctor/certificate_note.h"
 #include "tools/doctor/exam.h"
 #include "tools/doctor/refusal_texts.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/refusals.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/disk_room.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/refusals.h"
 
 #define FULL_BYTES 65536U
 #define DROPPED_SEVERAL 3 /* docs/doctor.md lists it */

@@ -5,7 +5,7 @@
 #include <sys/statvfs.h>
 
 #include "tools/doctor/remedy.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/disk_room.h"
 
 /* docs/doctor.md lists these limits. */

@@ -2,7 +2,7 @@
 
 #include "raft/identity/label.h"
 #include "tools/common/shell_word.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 #define say sqlite3_mprintf
 #define REMOVAL_LOOKS 5U

@@ -3,7 +3,7 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "vfs/util/path_kind.h"
+#include "vfs/paths/path_kind.h"
 
 #define CONFLICTS "Transactions on %s often get \"database is locked\", because they read before they write"
 #define OTHER_BUILD                                                                                                    \

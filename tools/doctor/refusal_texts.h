@@ -1,9 +1,9 @@
-/* refusal_texts - what the log and the doctor say of each kind of vfs/util/refusals.h. Any thread. */
+/* refusal_texts - what the log and the doctor say of each kind of vfs/paths/refusals.h. Any thread. */
 #ifndef DUST_TOOLS_DOCTOR_REFUSAL_TEXTS_H
 #define DUST_TOOLS_DOCTOR_REFUSAL_TEXTS_H
 
 #include "tools/doctor/finding_list.h"
-#include "vfs/util/refusals.h"
+#include "vfs/paths/refusals.h"
 
 struct refusal_text {
     enum finding_check check;

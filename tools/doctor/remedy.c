@@ -7,7 +7,7 @@
 #include "tools/common/first_database.h"
 #include "tools/common/relative_path.h"
 #include "tools/common/shell_word.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* ---- the records ---- */
 

@@ -8,8 +8,8 @@
 #include "tools/common/member_path.h"
 #include "tools/common/shell_word.h"
 #include "tools/doctor/exam.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 static bool load_retired(const char *first, struct member *out)

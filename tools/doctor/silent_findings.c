@@ -8,7 +8,7 @@
 #include "tools/doctor/member_findings.h"
 #include "tools/doctor/remedy.h"
 #include "vfs/disk/hostlock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/report.h"
 
 /* Returns the process that holds the member's host lock, as hostlock_holder does. */

@@ -6,7 +6,7 @@
 #include "tools/common/local_files.h"
 #include "tools/common/shell_word.h"
 #include "tools/common/sync_status.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define LISTED_MAX 10U

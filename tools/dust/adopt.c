@@ -27,9 +27,9 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "vfs/util/database_parts.h"
+#include "vfs/paths/database_parts.h"
+#include "vfs/paths/path_kind.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/path_kind.h"
 
 #define ASIDE_SIZE (REAL_PATH_SIZE + 32)
 

@@ -16,8 +16,8 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/dust/saved_files.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 
 #define CLOCKS_APART_S 2 /* the member that lets history expire may be another */
 #define BUSY_MS 2000

@@ -4,8 +4,8 @@
 #include "tools/common/complain.h"
 #include "tools/dust/query.h"
 #include "tools/file_replication/last_write_out.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
 
 #define LOOK_MS 100
 #define CATCH_UP_MS 5000

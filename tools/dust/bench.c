@@ -14,7 +14,7 @@
 #include "tools/dust/stop.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/database_parts.h"
+#include "vfs/paths/database_parts.h"
 
 #define CLIENTS_MAX 512
 #define STAGES_MAX 16

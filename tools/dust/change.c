@@ -24,7 +24,7 @@
 #include "tools/dust/stream_names.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/typed.h"
 
 #define SHARED_UPLOAD_MS 4500U /* if other members archive too */

@@ -8,7 +8,7 @@
 #include "tools/dust/output.h"
 #include "tools/dust/query.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* A row whose value is not known is left out. */
 #define STATUS_SQL                                                                                                     \

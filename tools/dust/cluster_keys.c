@@ -8,7 +8,7 @@
 #include <unistd.h>
 
 #include "tools/common/member_path.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/typed.h"
 
 #define ROUNDS                                                                                                         \

@@ -11,7 +11,7 @@
 #include "tools/common/relative_path.h"
 #include "tools/common/shell_word.h"
 #include "tools/dust/flags.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/quantity.h"
 #include "vfs/util/typed.h"
 

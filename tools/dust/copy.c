@@ -27,12 +27,12 @@
 #include "tools/dust/saved_files.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/dust/unfinished.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_rights.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/sync_names.h"
 
 int copy_to(sqlite3 *db, const char *what, const char *dest, bool say)
 {

@@ -16,8 +16,8 @@
 #include "tools/dust/flag_table.h"
 #include "tools/dust/stream_names.h"
 #include "tools/dust/temporary.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/url.h"
 

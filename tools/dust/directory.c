@@ -13,7 +13,7 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 #define LINKS_MAX 8U /* within one another */
 

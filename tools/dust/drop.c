@@ -12,8 +12,8 @@
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 
 struct store_use {
     const char *name;

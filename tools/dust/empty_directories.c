@@ -10,8 +10,8 @@
 #include "tools/common/shell_word.h"
 #include "tools/database_file/names.h"
 #include "tools/file_replication/settings.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 
 #define LIST_NAME SYNC_FILE_PREFIX "created"
 #define PROBLEM "The directory %s is still empty, and dust had to create it"

@@ -32,9 +32,9 @@
 #include "tools/dust/ready.h"
 #include "tools/file_replication/excluded_path.h"
 #include "vfs/ipc/attachment.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
 
 #define HELLO_MIN_MS 200
 #define REST_FACTOR 20U /* the findings about files are kept for so many times as long as they took */

@@ -8,7 +8,7 @@
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
 #include "tools/file_replication/skipped.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 struct action {
     const char *name, *sql, *done, *needless;

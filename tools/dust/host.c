@@ -28,9 +28,9 @@
 #include "tools/dust/restored.h"
 #include "tools/dust/shared_folders.h"
 #include "tools/dust/stop.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/hand_out_mark.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/hand_out_mark.h"
 
 #define QUIET_MS 3000U /* a program that ends sooner has its stderr to itself */
 #define HTTP_PORT_WAIT_MS 3000U

@@ -12,7 +12,7 @@
 #include "tools/common/member_path.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/own_start.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/log_pieces.h"
 #include "vfs/util/report.h"
 

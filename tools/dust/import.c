@@ -17,10 +17,10 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/timespec.h"
 
 __attribute__((format(printf, 2, 3))) static void say(const struct import *im, const char *format, ...)

@@ -7,7 +7,7 @@
 #include "raft/util/smallfile.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 #define FILE_NAME "archives"
 

@@ -14,8 +14,8 @@
 #include "tools/dust/directory.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/disk/unmark.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define SEARCH_DEPTH 4U /* a mistyped path must not lead through a whole disk */

@@ -8,9 +8,9 @@
 #include "tools/dust/host_log.h"
 #include "tools/dust/query.h"
 #include "tools/dust/ready.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/file_tests.h"
 
 #define CUT_OFF_WARNING_MS 5000U

@@ -5,7 +5,7 @@
 #include "raft/identity/database_name.h"
 #include "tools/common/member_path.h"
 #include "tools/dust/command.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define IS_STORE "('/' || name) GLOB '*/" FILE_STORE_PREFIX "?*" FILE_STORE_SUFFIX "'"
 #define PROGRAMS_DATABASES                                                                                             \

@@ -19,8 +19,8 @@
 #include "tools/dust/cluster_keys.h"
 #include "tools/dust/command_line.h"
 #include "tools/dust/config_file.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/wall_clock.h"
 
 #define KEY_LOOK_MS 2000U

@@ -25,7 +25,7 @@
 #include "tools/dust/temporary.h"
 #include "tools/dust/unfinished.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
 

@@ -12,12 +12,12 @@
 #include "ext/util/folder.h"
 #include "tools/common/member_path.h"
 #include "tools/common/relative_path.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/partial.h"
+#include "vfs/paths/path_kind.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/partial.h"
-#include "vfs/util/path_kind.h"
-#include "vfs/util/sync_names.h"
 
 #define SIZE (2 * PATH_MAX)
 #define STAMP_SIZE 96

@@ -8,8 +8,8 @@
 #include "tools/common/progress_line.h"
 #include "tools/dust/progress.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/partial.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/partial.h"
 
 #define EVERY_MS 200
 

@@ -8,9 +8,9 @@
 #include "ext/util/folder.h"
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
 #include "vfs/util/thread.h"
 
 #define REQUEST_FILE DATA_STARTED ".awaits-vote" /* a leave deletes all such files */

@@ -17,8 +17,8 @@
 #include "tools/doctor/silent_findings.h"
 #include "tools/dust/subcommands.h"
 #include "vfs/ipc/attachment.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 
 #define READY_TIMEOUT_MS 900
 #define REPLY_MS 100 /* of the time that is left, this much is for the reply to arrive */

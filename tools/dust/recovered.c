@@ -38,11 +38,11 @@
 #include "tools/file_replication/export.h"
 #include "tools/file_replication/store.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 
 #define NAME_SIZE (REAL_PATH_SIZE + 32)
 #define AT_CELL_COUNT (HEADER_SIZE + 3) /* two bytes in page 1: the number of cells in the schema's root */

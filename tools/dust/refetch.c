@@ -20,12 +20,12 @@
 #include "tools/dust/progress.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/database_parts.h"
+#include "vfs/paths/path_kind.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/database_parts.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/path_kind.h"
-#include "vfs/util/patterns.h"
 
 #define LOOK_MS 50
 

@@ -9,7 +9,7 @@
 #include "tools/dust/deadline.h"
 #include "tools/dust/query.h"
 #include "tools/dust/subcommands.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 /* Renames a database or a directory of databases on all members, and prints the result. Returns an exit code. */
 static int rename_in(const struct request *r, const char *member, const char *from, const char *to)

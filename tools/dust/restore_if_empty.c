@@ -38,8 +38,8 @@
 #include "tools/dust/stop.h"
 #include "vfs/format/lineage.h"
 #include "vfs/format/mark.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 

@@ -42,11 +42,11 @@
 #include "tools/dust/placed_files.h"
 #include "tools/dust/saved_owners.h"
 #include "tools/file_replication/export.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/partial.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/partial.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 
 #define SIZE RESTORED_PATH_SIZE
 #define IMPORT_BUSY_MS 30000

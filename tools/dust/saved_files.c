@@ -12,10 +12,10 @@
 #include "tools/dust/destination.h"
 #include "tools/file_replication/export.h"
 #include "tools/file_replication/superseded.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 /* --files leaves such a name out (tools/file_replication/paths.c). */

@@ -8,12 +8,12 @@
 #include "tools/database_file/names.h"
 #include "tools/dust/saved_files.h"
 #include "tools/file_replication/export.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_rights.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 
 /* Opens a file or directory whose owner is to change. Returns a descriptor, and its name in `link`; or -1 if the
  * invariant forbids a change. With O_PATH, its close ends no lock. */

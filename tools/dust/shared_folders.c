@@ -5,7 +5,7 @@
 
 #include "tools/common/complain.h"
 #include "tools/common/member_file.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 struct check {
     struct member_file file;

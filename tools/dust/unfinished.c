@@ -14,8 +14,8 @@
 #include "tools/dust/destination.h"
 #include "tools/dust/saved_files.h"
 #include "tools/dust/temporary.h"
+#include "vfs/paths/partial.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/partial.h"
 
 #define TEMPORARY_NAMES 1000
 

@@ -1,4 +1,4 @@
-/* unfinished - the results that the command is still making, in private directories (vfs/util/partial.h).
+/* unfinished - the results that the command is still making, in private directories (vfs/paths/partial.h).
  *
  * A subcommand works on the path that it gets here, as if that were its destination. Messages show the destination instead.
  *

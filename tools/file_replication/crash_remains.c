@@ -8,8 +8,8 @@
 
 #include "tools/file_replication/same_disk.h"
 #include "tools/file_replication/skipped.h"
+#include "vfs/paths/hand_out_mark.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/hand_out_mark.h"
 
 #define READ_FLAGS (O_RDONLY | O_NOFOLLOW | O_NONBLOCK | O_CLOEXEC)
 #define PIECE_BYTES 16384

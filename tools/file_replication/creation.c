@@ -19,9 +19,9 @@
 #include "raft/identity/root.h"
 #include "tools/database_file/names.h"
 #include "tools/file_replication/store.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/hand_out_mark.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/hand_out_mark.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define BUSY_MS 10000

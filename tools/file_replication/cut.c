@@ -9,11 +9,11 @@
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"
 #include "vfs/file/sqltext.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/numbers.h"
-#include "vfs/util/sync_names.h"
 
 #define STRICT_ROUNDS 3U /* they end only with an empty queue, because a write is visible a moment before its event */
 #define BUSY_ROUNDS 8U

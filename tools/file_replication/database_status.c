@@ -11,13 +11,13 @@
 #include "tools/file_replication/entry.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/stored_rights.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/plain_notes.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_time.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/plain_notes.h"
-#include "vfs/util/sync_names.h"
 
 #define OLD_S 60
 #define RECENT_MS 1000U
@@ -52,7 +52,7 @@ static bool has_notes(struct sync *s)
     return sql_run(&s->store, "SELECT 1 FROM pragma_table_info('database_status') WHERE name = 'header'", "");
 }
 
-/* A database's notes (vfs/util/plain_notes.h), as the table has them. */
+/* A database's notes (vfs/paths/plain_notes.h), as the table has them. */
 struct notes {
     int64_t is_rollback;
     char header[2 * sizeof(struct original_header) + 1]; /* in hex; empty without one */

@@ -2,7 +2,7 @@
  *
  * A member gives its copies the owner and mode of its first database, which may be root's while the program is another user. And a copy
  * that arrives whole gets the time of its arrival, although programs prune their backups by age. So the holder keeps both in the
- * store's table `database_status`, and the others apply them. It has the notes of vfs/util/plain_notes.h too.
+ * store's table `database_status`, and the others apply them. It has the notes of vfs/paths/plain_notes.h too.
  *
  * Invariants
  *   - Only a member's regular file with one name is changed, and no link is followed.

@@ -9,8 +9,8 @@
 #include "tools/file_replication/set_aside.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 
 struct import_under_way {
     struct import_under_way *next;

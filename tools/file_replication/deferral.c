@@ -13,11 +13,11 @@
 #include "tools/file_replication/databases.h"
 #include "tools/file_replication/large_files.h"
 #include "tools/file_replication/store.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
 
 #define DEFERRAL_MS 10000U
 #define LOOK_MS 200U

@@ -7,9 +7,9 @@
 #include "tools/database_file/names.h"
 #include "tools/file_replication/paths.h"
 #include "tools/file_replication/settings.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/exclusions.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/exclusions.h"
+#include "vfs/paths/patterns.h"
 
 /* A file outside the directories gets a key with only its name, so that an exclusion of that name applies to it too. */
 static void find_key(const char *first, const char *names, const char *path, char key[KEY_SIZE])

@@ -6,9 +6,9 @@
 
 #include "ext/util/folder.h"
 #include "tools/file_replication/manifest.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 
 static const char *path_of(const char *first, const char *lock, char out[DATA_PATH_SIZE])
 {

@@ -13,8 +13,8 @@
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 
 #define NEVER_WRITTEN "`dust run --files` has not written all its directories on this machine"
 

@@ -7,9 +7,9 @@
 #include "tools/file_replication/same_disk.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/store.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/sync_names.h"
 
 #define WRITEBACK_NS (60 * NS_PER_S) /* by default, the kernel writes a dirty page back within 35 s */
 #define DIRECTORY_FIELDS 4U          /* of a fingerprint: the inode, the mode, the owner and the group */

@@ -12,7 +12,7 @@
 #include "tools/common/shell_word.h"
 #include "tools/database_file/names.h"
 #include "tools/file_replication/paths.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/url.h"
 
 enum overlap { OVERLAP_NONE, OVERLAP_INSIDE, OVERLAP_AROUND };

@@ -14,10 +14,10 @@
 #include "tools/database_file/names.h"
 #include "tools/database_file/rules.h"
 #include "tools/file_replication/skipped.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/exclusions.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/exclusions.h"
 #include "vfs/util/tree.h"
 
 #define DIRECTORY_FLAGS (O_RDONLY | O_DIRECTORY | O_NOFOLLOW | O_CLOEXEC)

@@ -6,9 +6,9 @@
 #define DUST_TOOLS_FILE_REPLICATION_PATHS_H
 
 #include "tools/file_replication/context.h"
-#include "vfs/util/database_parts.h"
+#include "vfs/paths/database_parts.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/file_rights.h"
-#include "vfs/util/sync_names.h"
 
 #define MOUNTS "/proc/self/mounts"
 #define LOST_AND_FOUND "lost+found"

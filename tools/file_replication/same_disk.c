@@ -6,7 +6,7 @@
 #include "tools/database_file/names.h"
 #include "tools/file_replication/kept_edits.h"
 #include "tools/file_replication/paths.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/tree.h"
 
 #define SEARCH_DEPTH 32U

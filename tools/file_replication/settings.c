@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
-#include "vfs/util/exclusions.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/exclusions.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/typed.h"
 
 bool list_next(const char **list, char out[PATH_MAX])

@@ -11,9 +11,9 @@
 #include "tools/file_replication/chunks.h"
 #include "tools/file_replication/packs.h"
 #include "tools/file_replication/skipped.h"
+#include "vfs/paths/pack_files.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/pack_files.h"
-#include "vfs/util/sync_names.h"
 
 #define HEAD_START_MS 1000U
 #define OTHERS_START_MS 10000U

@@ -8,10 +8,10 @@
 
 #include "tools/database_file/names.h"
 #include "tools/file_replication/paths.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/refusals.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/refusals.h"
 
 #define SMALLEST_PAGE 512
 #define SHARED_LOCK_BYTE 0x40000002

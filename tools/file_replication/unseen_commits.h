@@ -4,7 +4,7 @@
  * A backup that is copied with its journal must not count. A copier finishes one file before it begins the next, and takes no lock:
  *
  *   no journal ──NAME-journal or NAME-wal is written──▶ open ──it is closed or deleted──▶ no journal
- *   open ──NAME is written, or has SQLite's lock, or the WAL is written again after a rest──▶ noted (vfs/util/refusals.h)
+ *   open ──NAME is written, or has SQLite's lock, or the WAL is written again after a rest──▶ noted (vfs/paths/refusals.h)
  *
  * With journal_mode=MEMORY or OFF there is no journal. Then a file is noted when the change counter in its header has had three
  * values without a close in between. A copier writes one value, and a late look may show the next copier's.

@@ -10,10 +10,10 @@
 
 #include "tools/file_replication/accepting.h"
 #include "vfs/db/barrier.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 
 #define PROGRESS_MS 250U
 

@@ -9,10 +9,10 @@
 #include <unistd.h>
 
 #include "tools/database_file/names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/sync_names.h"
 
 #define NAME_EVENTS (IN_CREATE | IN_DELETE | IN_MOVE)
 #define EVENTS (NAME_EVENTS | IN_ATTRIB | IN_CLOSE_WRITE | IN_MOVE_SELF | (BUG(CLOSES) ? 0 : IN_MODIFY))
@@ -223,7 +223,7 @@ static uint32_t follow_rename(struct watcher *w, struct change *c, const struct 
     return is_paired && w->was_renamed_unchanged ? 0 : CHANGE_DUE;
 }
 
-/* A new time of a state directory says that the database's notes have changed (vfs/util/plain_notes.h). */
+/* A new time of a state directory says that the database's notes have changed (vfs/paths/plain_notes.h). */
 static void mark_database_of(struct sync *s, struct watcher *w, const char *directory)
 {
     char key[KEY_SIZE], path[FULL_PATH_SIZE];

@@ -16,8 +16,8 @@
 #include "tools/file_replication/manifest.h"
 #include "tools/file_replication/skipped.h"
 #include "tools/file_replication/stored_rights.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define IN_PLACE_BYTES (1 << 20)

@@ -11,7 +11,7 @@
 #include "tools/common/json.h"
 #include "tools/doctor/certificate_note.h"
 #include "tools/http/core/textfile.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define CHAIN_MAX 16u

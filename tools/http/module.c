@@ -17,8 +17,8 @@
 #include "tools/http/sql/session.h"
 #include "tools/http/util/endpoint.h"
 #include "tools/http/util/socket_owner.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 
 #ifndef DUST_VERSION_TEXT /* for tools that compile single files without meson */
 #define DUST_VERSION_TEXT "0.0.1"

@@ -8,10 +8,10 @@
 #include "tools/dust/query.h"
 #include "tools/pause/reopen.h"
 #include "vfs/format/mark.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_rights.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/plain_notes.h"
 
 #define PIECE_BYTES 65536U
 

@@ -13,7 +13,7 @@
 #include "tools/pause/room.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
 #include "vfs/util/file_rights.h"
 #include "vfs/util/tree.h"
 

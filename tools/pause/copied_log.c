@@ -12,10 +12,10 @@
 #include "tools/dust/query.h"
 #include "tools/dust/restored.h"
 #include "tools/pause/paused_directory.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/plain_notes.h"
 #include "vfs/util/tree.h"
 
 #define STAGED_FOLDER "replayed"

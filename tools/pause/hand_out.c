@@ -15,9 +15,9 @@
 #include "tools/dust/connect.h"
 #include "tools/dust/query.h"
 #include "tools/file_replication/manifest.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/plain_notes.h"
 
 #define SPARE_BYTES (16 << 20) /* for the member's log */
 #define MEGABYTE 1000000

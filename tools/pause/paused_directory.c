@@ -17,10 +17,10 @@
 #include "tools/file_replication/manifest.h"
 #include "vfs/disk/checkpoint.h"
 #include "vfs/format/mark.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/plain_notes.h"
 #include "vfs/util/tree.h"
 
 #define STAGED_PREFIX PAUSE_FILE_PREFIX "staged-"

@@ -71,7 +71,7 @@ int paused_save(struct paused_directory *p, enum pause_phase phase);
 /* Flushes the directory's file system, and records that. */
 int paused_flush(struct paused_directory *p);
 
-/* Creates or removes the mark (vfs/util/hand_out_mark.h), and waits until the member follows it. */
+/* Creates or removes the mark (vfs/paths/hand_out_mark.h), and waits until the member follows it. */
 int paused_set_mark(struct paused_directory *p, bool is_marked);
 
 /* Deletes the staged files. The second function also deletes the record. */

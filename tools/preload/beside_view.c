@@ -24,11 +24,11 @@
 #include "tools/preload/marked_opens.h"
 #include "tools/preload/program.h"
 #include "tools/preload/system_sqlite.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/refusals.h"
+#include "vfs/paths/untrapped.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/refusals.h"
-#include "vfs/util/untrapped.h"
 
 #define OLDEST_SUPPORTED 3031000
 

@@ -8,8 +8,8 @@
 
 #include "tools/preload/program.h"
 #include "vfs/file/fencing.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/variables.h"

@@ -19,7 +19,7 @@
 #include "tools/preload/look_calls.h"
 #include "tools/preload/marked_opens.h"
 #include "tools/preload/program.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* `dir` may be NULL. */
 static bool is_hidden(int dirfd, const char *dir, const char *name, void *caller)

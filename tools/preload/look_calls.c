@@ -15,9 +15,9 @@
 #include "tools/preload/interpose.h"
 #include "tools/preload/opened.h"
 #include "tools/preload/program.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/store/head_facts.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
 
 /* ---- one file ---- */
 

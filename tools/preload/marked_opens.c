@@ -18,11 +18,11 @@
 #include "tools/database_file/pending.h"
 #include "tools/database_file/sqlite_opens.h"
 #include "tools/preload/program.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/path_kind.h"
-#include "vfs/util/sync_names.h"
-#include "vfs/util/untrapped.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/path_kind.h"
+#include "vfs/paths/sync_names.h"
+#include "vfs/paths/untrapped.h"
 
 /* A direct system call would bypass a library that comes between this one and the C library, such as fakechroot. */
 static bool is_next_to_libc, unlinks_directly;

@@ -8,11 +8,11 @@ files_preload_sources = files(
   '../database_file/flush_request.c', '../database_file/mappings.c',
   '../common/local_files.c', '../../raft/identity/database_name.c', '../../vfs/format/mark.c',
   '../../vfs/format/new_header.c', '../../vfs/store/head_facts.c', '../../vfs/util/acl.c',
-  '../../vfs/util/file_rights.c', '../../vfs/util/data_dir.c',
-  '../../vfs/util/err.c', '../../vfs/util/fd.c', '../../vfs/util/open_sign.c', '../../vfs/util/data_scope.c',
-  '../../vfs/util/exclusions.c', '../../vfs/util/path_kind.c', '../../vfs/util/plain_notes.c',
-  '../../vfs/util/refusals.c', '../../vfs/util/off_stack.c', '../../vfs/util/ownership.c', '../../vfs/util/path.c',
-  '../../vfs/util/patterns.c', '../../vfs/util/placeholder.c', '../../vfs/util/tree.c', '../../vfs/util/typed.c',
+  '../../vfs/util/file_rights.c', '../../vfs/paths/data_dir.c',
+  '../../vfs/util/err.c', '../../vfs/util/fd.c', '../../vfs/paths/open_sign.c', '../../vfs/paths/data_scope.c',
+  '../../vfs/paths/exclusions.c', '../../vfs/paths/path_kind.c', '../../vfs/paths/plain_notes.c',
+  '../../vfs/paths/refusals.c', '../../vfs/util/off_stack.c', '../../vfs/paths/ownership.c', '../../vfs/util/path.c',
+  '../../vfs/paths/patterns.c', '../../vfs/paths/placeholder.c', '../../vfs/util/tree.c', '../../vfs/util/typed.c',
   '../../vfs/util/wildcard.c',
 )
 

@@ -20,11 +20,11 @@
 #include "tools/preload/opened.h"
 #include "tools/preload/program.h"
 #include "tools/preload/read_calls.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/open_sign.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/refusals.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/open_sign.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/refusals.h"
 
 #define NOT_SQLITES O_NOCTTY /* for the view, which now gets an absolute path */
 

@@ -14,11 +14,11 @@
 #include "tools/database_file/snapshot.h"
 #include "tools/preload/program.h"
 #include "vfs/format/mark.h"
+#include "vfs/paths/open_sign.h"
+#include "vfs/paths/untrapped.h"
 #include "vfs/store/head_facts.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/open_sign.h"
-#include "vfs/util/untrapped.h"
 
 #define ENTRIES 64
 #define SMALL_BYTES (16 << 20) /* a system call that this library does not see can read only a finished snapshot */

@@ -10,7 +10,7 @@
 #include "tools/database_file/names.h"
 #include "tools/preload/interpose.h"
 #include "tools/preload/program.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 
 /* It may be the member's, or one below that. An empty path stands for the descriptor. */
 static void follow_directory(int dirfd, const char *path, int flags)

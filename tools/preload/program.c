@@ -18,9 +18,9 @@
 #include "tools/database_file/names.h"
 #include "tools/preload/command_mark.h"
 #include "vfs/file/fencing.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
 
 #define CALLERS 128U

@@ -22,9 +22,9 @@
 #include "tools/preload/interpose.h"
 #include "tools/preload/program.h"
 #include "vfs/file/fencing.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/run_variables.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/run_variables.h"
 
 #define EXPORT __attribute__((visibility("default")))
 #define CALLERS 256U

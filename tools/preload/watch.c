@@ -29,8 +29,8 @@
 #include "tools/preload/program.h"
 #include "tools/preload/writes.h"
 #include "tools/view/sqlite_file.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/refusals.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/refusals.h"
 
 #define NAMED_MAX 16U
 

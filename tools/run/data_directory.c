@@ -23,9 +23,9 @@
 #include "tools/dust/saved_files.h"
 #include "tools/file_replication/overlap.h"
 #include "tools/run/data_record.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/typed.h"
 
 #define DEFAULT_LOCK "app"

@@ -1,5 +1,5 @@
 /* data_directory - what `dust run --data DIR` stands for: a member for the directory, a lock, and --files. The libraries and the
- * view decide at each open what is a database (vfs/util/data_scope.h). The functions return exit codes. */
+ * view decide at each open what is a database (vfs/paths/data_scope.h). The functions return exit codes. */
 #ifndef DUST_TOOLS_RUN_DATA_DIRECTORY_H
 #define DUST_TOOLS_RUN_DATA_DIRECTORY_H
 

@@ -9,9 +9,9 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/sync_names.h"
 
 #define RECORD_BYTES (128 << 10)
 

@@ -37,10 +37,10 @@
 #include "tools/run/signals.h"
 #include "tools/run/user.h"
 #include "vfs/file/fencing.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/run_variables.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/run_variables.h"
 
 #define LOOK_MS 20
 #define RECONNECT_MS 200

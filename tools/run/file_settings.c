@@ -11,7 +11,7 @@
 #include "tools/database_file/names.h"
 #include "tools/dust/flags.h"
 #include "tools/file_replication/overlap.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
 #include "vfs/util/url.h"
 
 /* Refuses flags of --files that would have no effect. Their variables are not refused, because they may be meant for

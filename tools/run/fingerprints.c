@@ -13,7 +13,7 @@
 #include "tools/dust/service_manager.h"
 #include "tools/run/file_digest.h"
 #include "tools/run/named_files.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/thread.h"
 #include "vfs/util/tree.h"
 

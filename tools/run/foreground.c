@@ -32,10 +32,10 @@
 #include "tools/run/run_loop.h"
 #include "tools/run/signals.h"
 #include "vfs/ipc/takeover.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/placeholder.h"
 #include "vfs/util/thread.h"
 
 #define HOST_STOP_MS 3000U

@@ -1,4 +1,4 @@
-/* former_expiry - collects the copies of databases (vfs/util/former_databases.h) among the former content
+/* former_expiry - collects the copies of databases (vfs/paths/former_databases.h) among the former content
  * (tools/common/former_content.h), and deletes what is a day old there or does not fit.
  *
  * Files are of one *kind* if their paths differ only in words with digits, as the versions of a file and dated backups do. A file is

@@ -28,10 +28,10 @@
 #include "tools/run/former_expiry.h"
 #include "tools/run/outsiders.h"
 #include "tools/run/reload_watch.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/refusals.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/refusals.h"
 
 #define LOOK_MS 500
 #define DATA_LOOK_MS 100

@@ -11,7 +11,7 @@
 #include "tools/run/launch_plan.h"
 
 /* Starts the member, and prints why it cannot. A file that it creates for a cluster without data is a placeholder
- * (vfs/util/placeholder.h). Any thread. */
+ * (vfs/paths/placeholder.h). Any thread. */
 bool hosting_open(const char *path, bool may_create);
 
 /* Has that last failed because the file and the state directory are of different times? */

@@ -6,7 +6,7 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/text_match.h"
 
 #define S6_REFUSAL 100

@@ -25,9 +25,9 @@
 #include "tools/run/health_check.h"
 #include "vfs/file/fencing.h"
 #include "vfs/ipc/takeover.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/typed.h"
 
 #define WILDCARDS "*?[\\"

@@ -21,9 +21,9 @@
 #include "tools/database_file/helper.h"
 #include "tools/run/stop_signals.h"
 #include "vfs/file/fencing.h"
+#include "vfs/paths/run_variables.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/run_variables.h"
 
 #define CRASH_GRACE_MS 1500U        /* for what a program leaves behind that has failed */
 #define PROCESS_NAME "run-launcher" /* `pkill -9 dust` must leave it, to kill the program */

@@ -12,12 +12,12 @@
 #include <unistd.h>
 
 #include "tools/common/complain.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/byte_lock.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
 
 #define SOCKET_NAME SYNC_FILE_PREFIX "exec.socket"
 #define LOCK_NAME SYNC_FILE_PREFIX "exec.lock" /* only writers may open a file of that name */

@@ -12,8 +12,8 @@
 #include "tools/common/open_files.h"
 #include "tools/dust/config_file.h"
 #include "tools/dust/service_manager.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
 
 #define VARIABLES_MAX 128U
 #define SEPARATORS " \t\n=,;:'\"<>"

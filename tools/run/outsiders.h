@@ -1,7 +1,7 @@
 /* outsiders - tells the log and the doctor of a program that opens a database of `dust run --data` without dust.
  *
  * inotify reports each open of a database's file, however short, but not who made it. dust follows each of its own opens with a
- * sign (vfs/util/open_sign.h), so an open without one is an outsider's. /proc has its name while it keeps the file open.
+ * sign (vfs/paths/open_sign.h), so an open without one is an outsider's. /proc has its name while it keeps the file open.
  *
  *   even ──an open──▶ owing ──as many signs──▶ even;  owing ──2 s pass──▶ reported, and even
  *

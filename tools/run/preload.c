@@ -12,8 +12,8 @@
 #include "tools/preload/program.h"
 #include "tools/preload/system_sqlite.h"
 #include "tools/preload/watch.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/refusals.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/refusals.h"
 
 typedef int (*int_fn)(void);
 

@@ -14,8 +14,8 @@
 #include "tools/run/preloading.h"
 #include "tools/view/status_page.h"
 #include "vfs/file/stuck_sign.h"
+#include "vfs/paths/run_variables.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/run_variables.h"
 
 #define LINK_INSTEAD                                                                                                   \
     "Make the program load the extension libdust, or use a build of it that links the system's libsqlite3"

@@ -9,7 +9,7 @@
 #include "tools/run/hosting.h"
 #include "tools/run/signals.h"
 #include "tools/view/view.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 
 static void stop_program(void *ctx)
 {

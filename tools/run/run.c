@@ -23,8 +23,8 @@
 #include "tools/run/launch_plan.h"
 #include "tools/run/reload_watch.h"
 #include "vfs/format/lock_table.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/refusals.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/refusals.h"
 
 /* A program may want to create its own directory, but a member that has to run first cannot wait for that. */
 static void make_directory(void *unused, const char *path, bool may_create)

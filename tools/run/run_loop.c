@@ -43,8 +43,8 @@
 #include "tools/run/unseen_writes.h"
 #include "vfs/file/other_members.h"
 #include "vfs/file/stuck_sign.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/region.h"
 #include "vfs/util/thread.h"
 

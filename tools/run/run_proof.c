@@ -7,11 +7,11 @@
 #include "tools/common/member_path.h"
 #include "tools/common/processes.h"
 #include "vfs/file/fencing.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/sync_names.h"
 
 static int open_proof(const char *first, const char *lock, int flags)
 {

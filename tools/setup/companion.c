@@ -12,8 +12,8 @@
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/unit_commands.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 
 static const char *data_in_drop_in(const struct unit *u)
 {

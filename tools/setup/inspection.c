@@ -14,7 +14,7 @@
 #include "tools/database_file/names.h"
 #include "tools/file_replication/settings.h"
 #include "tools/setup/dialog.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
 #define DEPTH_MAX 100U

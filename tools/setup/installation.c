@@ -26,9 +26,9 @@
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "vfs/format/lock_table.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
 
 #define PUBLIC_MODE 0644

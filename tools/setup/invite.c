@@ -12,7 +12,7 @@
 #include "tools/setup/installation.h"
 #include "tools/setup/invitation.h"
 #include "tools/setup/subcommands.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 static void add_secrets(const struct keys *keys, const char *name, struct config *out)
 {

@@ -37,8 +37,8 @@
 #include "tools/setup/program_lock.h"
 #include "tools/setup/subcommands.h"
 #include "tools/setup/timeout.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
 
 #define FORMER_PORTS SYNC_FILE_PREFIX "former.ports" /* an address, and the ports that the program had there */
 #define SETTINGS_MS 1000U

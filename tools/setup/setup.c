@@ -39,7 +39,7 @@
 #include "tools/setup/side_units.h"
 #include "tools/setup/starting.h"
 #include "tools/setup/subcommands.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 #define DATA_MODE 0750
 

@@ -16,7 +16,7 @@
 #include "tools/setup/child.h"
 #include "tools/setup/dialog.h"
 #include "tools/setup/unit_commands.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 #define HEADING "# Written by `dust setup`. Run that again if the unit's own commands change.\n"
 

@@ -8,8 +8,8 @@
 #include "tools/database_file/names.h"
 #include "tools/run/program.h"
 #include "tools/setup/dialog.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/run_variables.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/run_variables.h"
 
 #define SEARCH_PATH "/usr/local/sbin /usr/local/bin /usr/sbin /usr/bin /sbin /bin"
 #define FILE_HEADING "\n# /" /* `systemctl cat` begins each file with its path */

@@ -15,8 +15,8 @@
 #include "tools/common/complain.h"
 #include "tools/preload/version_mark.h"
 #include "tools/run/own_sqlite.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 
 #define CORE_LIBRARY "libdust.so"

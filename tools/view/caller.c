@@ -13,8 +13,8 @@
 
 #include "tools/common/identity.h"
 #include "tools/view/filter.h"
+#include "vfs/paths/untrapped.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/untrapped.h"
 
 #define EXTENSION_NAME "/libdust.so"
 #define IMAGES_KEPT 64U

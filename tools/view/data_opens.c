@@ -12,8 +12,8 @@
 #include "tools/database_file/names.h"
 #include "tools/view/rights.h"
 #include "tools/view/uri_parameters.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/refusals.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/refusals.h"
 
 #define MISSED_MAX 64U
 

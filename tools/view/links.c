@@ -9,8 +9,8 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
+#include "vfs/paths/patterns.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/patterns.h"
 
 #define LINKS_MAX 40 /* as in the kernel */
 #define PROC_PATH_SIZE 64

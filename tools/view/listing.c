@@ -11,7 +11,7 @@
 #include "tools/database_file/names.h"
 #include "tools/view/descriptors.h"
 #include "tools/view/rights.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 static bool is_at_or_below(const char *dir, const char *top, size_t n)
 {

@@ -10,8 +10,8 @@
 #include "tools/database_file/pending.h"
 #include "tools/view/path_calls.h"
 #include "tools/view/rights.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/patterns.h"
 
 /* Reads and resolves a path of the caller's. Returns 0, or the answer to the call. A caller that cannot be inspected is
  * left to the kernel. */

@@ -28,14 +28,14 @@
 #include "tools/view/super_journal.h"
 #include "tools/view/uri_parameters.h"
 #include "tools/view/writers.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/refusals.h"
+#include "vfs/paths/run_variables.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/refusals.h"
-#include "vfs/util/run_variables.h"
-#include "vfs/util/sync_names.h"
 
 /* Cuts the suffix of a database's other files off the path. */
 static enum view_file split_suffix(char *path)

@@ -7,7 +7,7 @@
  * tools/database_file/overwrite.h. Any other open of a member's file gets a descriptor for reading only (readers.h), as does a process
  * that may not write to it. SQLite's opens in a process that has loaded dust itself are left to the kernel.
  *
- * While the member's file is a placeholder (vfs/util/placeholder.h), its path is the program's own until SQLite opens it.
+ * While the member's file is a placeholder (vfs/paths/placeholder.h), its path is the program's own until SQLite opens it.
  *
  * A commit to a plain file needs an open like SQLite's. So if the caller cannot be inspected, such an open fails
  * (fail_closed.h), and its other calls are left to the kernel. Any thread. */

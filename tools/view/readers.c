@@ -14,8 +14,8 @@
 #include "tools/view/real_file.h"
 #include "tools/view/rights.h"
 #include "tools/view/sqlite_file.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/store/head_facts.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 

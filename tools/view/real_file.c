@@ -7,7 +7,7 @@
 #include <unistd.h>
 
 #include "tools/database_file/snapshot.h"
-#include "vfs/util/open_sign.h"
+#include "vfs/paths/open_sign.h"
 #include "vfs/util/thread.h"
 
 struct request {

@@ -19,8 +19,8 @@
 #include "tools/view/view_impl.h"
 #include "tools/view/written.h"
 #include "vfs/format/mark.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/plain_notes.h"
 
 #define HIDDEN_END(cause)                                                                                              \
     "a write was refused, because dust cannot see a commit with " cause ", synchronous=OFF and a journal_mode of "     \

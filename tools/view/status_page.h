@@ -22,7 +22,7 @@
 #include <stdatomic.h>
 #include <stdint.h>
 
-#include "vfs/util/untrapped.h"
+#include "vfs/paths/untrapped.h"
 
 /* Which half of a frame in the WAL a transaction writes first (wal_mode.c). */
 enum frame_order { FRAME_ORDER_UNKNOWN, FRAME_HEADER_FIRST, FRAME_PAGE_FIRST };

@@ -5,7 +5,7 @@
 
 #include "tools/database_file/sqlite_opens.h"
 #include "tools/view/rights.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 #define VIEWS_MAX 1024U /* that are in the middle of such a commit at once */
 #define HEX "[0-9A-F]"

@@ -15,10 +15,10 @@
 #include "tools/common/processes.h"
 #include "tools/view/pager_probe.h"
 #include "tools/view/view_impl.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/refusals.h"
 #include "vfs/util/bytes.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/refusals.h"
 
 #define FIRST_WAIT_MS 5000U /* it outlasts an election */
 #define LOCAL_WAIT_MS 100U  /* it outlasts a hand-over of the write lease */

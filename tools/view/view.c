@@ -10,9 +10,9 @@
 
 #include "tools/common/unnamed_file.h"
 #include "tools/view/view_impl.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/plain_notes.h"
 #include "vfs/util/thread.h"
 
 #define TICK_MS 40U

@@ -263,7 +263,7 @@ void view_set_state(struct view *v, enum view_state to);
 /* For a call that takes SQLite's write lock: to WRITING. It may release the mutex while it waits. */
 int view_begin(struct view *v, const struct caller *c);
 
-/* The caller does not get to write. That is counted if its transaction has read, and so fails (vfs/util/refusals.h). */
+/* The caller does not get to write. That is counted if its transaction has read, and so fails (vfs/paths/refusals.h). */
 void view_note_refused_writer(struct view *v, const struct caller *c);
 
 /* The same for a write without a grant. It fails, in IDLE, if another transaction has committed. */

@@ -7,8 +7,8 @@
 #include "tools/common/complain.h"
 #include "tools/common/first_database.h"
 #include "tools/common/member_path.h"
+#include "vfs/paths/patterns.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/patterns.h"
 #include "vfs/util/text_match.h"
 
 #define WARNINGS_MAX 64U

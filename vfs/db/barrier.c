@@ -10,11 +10,11 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/own_fds.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/own_fds.h"
 #include "vfs/util/wait_scope.h"
 
 #define LOOK_MS 100

@@ -27,8 +27,8 @@
 #include <sys/socket.h>
 #include <sys/un.h>
 
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/err.h"
-#include "vfs/util/sync_names.h"
 
 #define BARRIER_SOCKET SYNC_FILE_PREFIX "%llu.socket"
 #define BARRIER_PROGRESS (-1) /* as the code of an answer that is not the last */

@@ -17,12 +17,12 @@
 #include "vfs/format/page_sum.h"
 #include "vfs/store/last_change.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_time.h"
-#include "vfs/util/own_fds.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/own_fds.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/placeholder.h"
 
 #define DURABLE_WAIT_MS 2000u /* for the log to be on disk up to the version that is to be folded */
 

@@ -19,7 +19,7 @@
 #include "vfs/disk/sums.h"
 #include "vfs/store/store.h"
 #include "vfs/util/metrics.h"
-#include "vfs/util/place.h"
+#include "vfs/paths/place.h"
 #include "vfs/util/report.h"
 #include "vfs/write/turn.h"
 
@@ -72,7 +72,7 @@ struct database {
     struct metrics metrics;
     sqlite3_vfs *base;       /* the VFS underneath, of the SQLite copy that opened the member first */
     sqlite3_file *file;      /* our own handle, for checkpoints and for reading pages of app.db */
-    char *file_name;         /* by which it was opened (vfs/util/placeholder.h); freed with it */
+    char *file_name;         /* by which it was opened (vfs/paths/placeholder.h); freed with it */
     struct applock app_lock; /* its lock, during a checkpoint */
     struct file_place app_place, host_place, raft_place; /* of app.db, and of two things in the folder */
     pthread_mutex_t fold_mutex;                          /* one fold at a time */

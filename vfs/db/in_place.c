@@ -4,8 +4,8 @@
  * of app.db would release this process's POSIX locks on it. */
 
 #include "vfs/db/database.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/place.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/place.h"
 
 /* Says that a file or directory is no longer in its place, or else that the database has left the member. dust itself
  * moves the files of a database that was dropped or renamed, while connections may still have them open. */

@@ -6,9 +6,9 @@
 
 #include "vfs/disk/unmark.h"
 #include "vfs/format/page_sum.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/own_fds.h"
 #include "vfs/store/file_stamp.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/own_fds.h"
 
 /* Decides whether each page of the file has the checksum that was recorded for the checkpointed version. A checksum of
  * 0 is unknown, and matches any page. */

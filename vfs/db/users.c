@@ -4,11 +4,11 @@
 #include <fcntl.h>
 #include <unistd.h>
 
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/place.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/place.h"
-#include "vfs/util/placeholder.h"
 
 #define PROGRAMS_FROM 1 /* the bytes of the directory that bystanders do not lock */
 

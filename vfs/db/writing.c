@@ -3,10 +3,10 @@
 #include <fcntl.h>
 
 #include "vfs/format/new_header.h"
+#include "vfs/paths/placeholder.h"
 #include "vfs/store/file_stamp.h"
 #include "vfs/store/last_change.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/placeholder.h"
 
 #define STAMP_MS 100U        /* between two changes of the file's time, in a steady stream of commits */
 #define STAMP_BURST_MS 3000U /* so much of that may be spent ahead */

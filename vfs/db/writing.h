@@ -1,4 +1,4 @@
-/* writing - checkpoint.h for a member's file, under the name that it has now (vfs/util/placeholder.h). Blocking; with
+/* writing - checkpoint.h for a member's file, under the name that it has now (vfs/paths/placeholder.h). Blocking; with
  * fold_mutex. Each returns what the function of checkpoint.h does, or what placeholder_hold does. */
 #ifndef DUST_VFS_DB_WRITING_H
 #define DUST_VFS_DB_WRITING_H

@@ -10,7 +10,7 @@
 
 #include "vfs/format/lockpage.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/open_sign.h"
+#include "vfs/paths/open_sign.h"
 
 #define PENDING LOCK_BYTE
 #define RESERVED (LOCK_BYTE + 1)

@@ -6,10 +6,10 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/run_variables.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/run_variables.h"
 
 int hostlock_open(struct hostlock *l, const char *dir, struct err *e)
 {

@@ -1,6 +1,6 @@
 #include "vfs/disk/pair.h"
 #include "vfs/util/bug.h"
-#include "vfs/util/own_fds.h"
+#include "vfs/paths/own_fds.h"
 
 #include <errno.h>
 #include <fcntl.h>

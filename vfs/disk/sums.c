@@ -33,10 +33,10 @@
 #include <unistd.h>
 
 #include "vfs/format/page_sum.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 
 #define BLOCK 4096
 #define PER_BLOCK (BLOCK / 8 - 1)

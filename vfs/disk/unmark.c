@@ -7,8 +7,8 @@
 
 #include "vfs/disk/checkpoint.h"
 #include "vfs/format/new_header.h"
-#include "vfs/util/own_fds.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/own_fds.h"
+#include "vfs/paths/ownership.h"
 
 static void close_file(sqlite3_file *file)
 {

@@ -11,7 +11,7 @@
 #include "vfs/store/lock_info.h"
 #include "vfs/util/bug.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
 #include "vfs/util/scratch.h"
 
 int file_wait_agreed_for(struct dfile *f, uint64_t seq, const struct vid *id, uint32_t timeout_ms)

@@ -15,8 +15,8 @@
 #include "vfs/file/layout.h"
 #include "vfs/file/other_members.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/own_fds.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/own_fds.h"
+#include "vfs/paths/placeholder.h"
 
 #define NAME_PREFIX_SIZE 4 /* zeros, by which SQLite finds the beginning of a file's name */
 

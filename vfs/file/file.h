@@ -75,7 +75,7 @@ struct dfile {
     bool shared;         /* another connection has it too, by a shared cache */
     sqlite3_file *real;  /* the file underneath */
     const sqlite3_io_methods *real_methods;
-    char *placeholder; /* its name, if it was opened as one (vfs/util/placeholder.h); else NULL */
+    char *placeholder; /* its name, if it was opened as one (vfs/paths/placeholder.h); else NULL */
     bool forked; /* inherited from the process that this one was forked from: see forked.h */
     bool is_bystander; /* see vfs/db/users.h */
     bool adopting;

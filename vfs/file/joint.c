@@ -5,10 +5,10 @@
 
 #include "vfs/file/file.h"
 #include "vfs/file/statements.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/plain_notes.h"
+#include "vfs/paths/refusals.h"
 #include "vfs/util/first_word.h"
-#include "vfs/util/plain_notes.h"
-#include "vfs/util/refusals.h"
 
 #define HAS_DB_NAME 3039000
 

@@ -29,7 +29,7 @@ struct host {
     int (*open)(struct sqlite_lib *lib, const char *name, int flags, struct database **db, int *consistency, struct err *e);
     /* The file of the last `open` in this thread is ready. May be NULL. */
     void (*opened)(struct dfile *f);
-    /* … and it is a placeholder (vfs/util/placeholder.h). An error fails the open; DUST_NOTFOUND as that of a missing file.
+    /* … and it is a placeholder (vfs/paths/placeholder.h). An error fails the open; DUST_NOTFOUND as that of a missing file.
      * May be NULL. */
     int (*use)(struct dfile *f, int flags, struct err *e);
     /* In a forked child: the member that a file inherited from the parent belongs to, as this process's own client of it,

@@ -25,8 +25,8 @@
 #include "vfs/file/statements.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/refusals.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/refusals.h"
+#include "vfs/paths/sync_names.h"
 
 /* Without the hook, the write lock waits this long for the turn at a time, then lets SQLite's busy handler decide
  * whether to go on. */

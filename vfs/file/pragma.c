@@ -10,8 +10,8 @@
 #include "vfs/file/layout.h"
 #include "vfs/file/up_to_date.h"
 #include "vfs/file/wal_answer.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/plain_notes.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/plain_notes.h"
 #include "vfs/util/text_match.h"
 
 #define CATCH_UP_WAIT_MS 500

@@ -1,9 +1,9 @@
 #include "vfs/file/waiting.h"
 
 #include "vfs/file/file.h"
+#include "vfs/paths/data_scope.h"
 #include "vfs/store/lock_info.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_scope.h"
 
 #define ANSWER_MS 2    /* for the host process or the leader to hand over a lock that nobody is using */
 #define LOOK_MAX_MS 30 /* between two calls of a handler */

@@ -11,7 +11,7 @@
 #include "vfs/ipc/takeover.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wait_scope.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/thread.h"
 #include "vfs/util/version_number.h"

@@ -15,9 +15,9 @@
 #include "vfs/util/array.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/wait_scope.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 
 #define BACKLOG 128
 

@@ -6,8 +6,8 @@
 #include <unistd.h>
 
 #include "vfs/ipc/attachment.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/store/lock_info.h"
-#include "vfs/util/data_dir.h"
 
 /* What the previous host process left in its page store. */
 struct previous_host {

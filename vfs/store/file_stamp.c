@@ -6,8 +6,8 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "vfs/paths/data_dir.h"
 #include "vfs/store/store_impl.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
 
 #define ONE_ENDED ((uint64_t)1 << 32)

@@ -7,10 +7,10 @@
 
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/open_sign.h"
+#include "vfs/paths/untrapped.h"
 #include "vfs/store/store_impl.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/open_sign.h"
-#include "vfs/util/untrapped.h"
 
 #define ATTEMPTS 100
 #define HEAD_BYTES sizeof(struct store_head)

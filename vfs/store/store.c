@@ -31,8 +31,8 @@
 #include "vfs/format/page_sum.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/place.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/place.h"
 
 #define READ_TRIES 256 /* lock-free attempts before the mutex is taken, */
 #define READ_YIELD 8   /* of which each such gives up the processor */

@@ -15,7 +15,7 @@
 #include "raft/databases/placement.h"
 #include "vfs/disk/unmark.h"
 #include "vfs/format/mark.h"
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
 
 static sqlite3_vfs *real_vfs;
 static sqlite3_io_methods watched_methods;

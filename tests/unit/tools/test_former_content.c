@@ -5,7 +5,7 @@
 #include "tools/file_replication/former_files.h"
 #include "tools/file_replication/store.h"
 #include "tools/run/former_expiry.h"
-#include "vfs/util/former_databases.h"
+#include "vfs/paths/former_databases.h"
 
 #define HOLDER (&machines[0])
 #define STANDBY (&machines[1])

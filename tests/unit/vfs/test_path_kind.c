@@ -14,7 +14,7 @@
 #include <string.h>
 #include <sys/stat.h>
 
-#include "vfs/util/path_kind.h"
+#include "vfs/paths/path_kind.h"
 
 #define LETTERS "FDJO" /* in the order of enum path_kind: file, database, journal, dust's own */
 

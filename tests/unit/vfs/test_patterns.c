@@ -13,7 +13,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 static char dir[PATH_MAX];
 

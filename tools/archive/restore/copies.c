@@ -21,8 +21,8 @@
 
 #include "tools/archive/restore/readers.h"
 #include "tools/archive/util/new_file.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/sync_names.h"
 
 /* The data of an account. */
 struct kept {

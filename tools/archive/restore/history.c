@@ -14,7 +14,7 @@
 #include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
 #include "tools/common/text.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/wall_clock.h"
 

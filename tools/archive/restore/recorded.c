@@ -5,7 +5,7 @@
 #include <string.h>
 
 #include "vfs/file/sqltext.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define CUT_MARK " /* cut */" /* ends SQL text that is not complete (vfs/file/sqltext.c) */
 

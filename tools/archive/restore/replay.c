@@ -22,7 +22,7 @@
 
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/image.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define SPOOL_BYTES ((uint64_t)256 << 20)
 

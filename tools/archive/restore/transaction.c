@@ -11,7 +11,7 @@
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/recorded.h"
 #include "tools/archive/util/match.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 
 #define OBJECTS_BEFORE_POINT 4
 #define OBJECTS_BEFORE_MATCH 500 /* in which earlier matches are counted */

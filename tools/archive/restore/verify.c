@@ -10,8 +10,8 @@
 #include "tools/archive/core/walk.h"
 #include "tools/archive/restore/readers.h"
 #include "tools/common/text.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/quantity.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 struct verification {

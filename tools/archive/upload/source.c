@@ -6,7 +6,7 @@
 
 #include "tools/common/any_schema.h"
 #include "tools/common/statement.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/wall_clock.h"
 
 #define PIN_ATTEMPTS 50 /* a checkpoint can make the member forget a version before it is asked about it */

@@ -4,7 +4,7 @@
 #include <stdio.h>
 
 #include "tools/archive/upload/source.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 #define WHOLE_LOG 1U /* the first entry of a log is no transaction */

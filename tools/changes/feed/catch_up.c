@@ -15,8 +15,8 @@
 #include <poll.h>
 
 #include "tools/archive/upload/copy_start.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
 
 #define READ_SIZE ((size_t)512 << 10)
 #define COMMIT_EVERY 32u /* reads, in a first start */

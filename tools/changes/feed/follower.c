@@ -5,9 +5,9 @@
 #include <stdlib.h>
 
 #include "tools/archive/upload/source.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
 #define KEEP_US ((uint64_t)7 * 24 * 3600 * 1000000)

@@ -16,10 +16,10 @@
 #include <unistd.h>
 
 #include "tools/archive/util/buffer.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/feed_files.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/byte_lock.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/feed_files.h"
-#include "vfs/util/ownership.h"
 
 #define FILE_SIZE 4096
 

@@ -4,11 +4,11 @@
 #include <fcntl.h>
 
 #include "tools/changes/feed/backed_vfs.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/feed_files.h"
+#include "vfs/paths/ownership.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/feed_files.h"
-#include "vfs/util/ownership.h"
 
 #define FORMAT "1"
 #define BUSY_MS 1000

@@ -36,8 +36,8 @@
 #include "tools/changes/webhook/parts.h"
 #include "tools/changes/webhook/size_limit.h"
 #include "tools/changes/webhook/watch.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/data_dir.h"
 #include "vfs/util/thread.h"
 
 #define BATCH_SIZE ((uint64_t)64 << 10) /* many web frameworks refuse more than 100 KB */

@@ -9,8 +9,8 @@
 #include "tools/doctor/findings.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/session.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/err.h"
-#include "vfs/util/sync_names.h"
 
 /* ---- JSON objects ---- */
 

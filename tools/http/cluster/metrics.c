@@ -10,7 +10,7 @@
 #include "tools/http/cluster/cluster_view.h"
 #include "tools/http/cluster/view_findings.h"
 #include "tools/http/core/reply.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/id_list.h"
 
 #define TYPE_METRICS "text/plain; version=0.0.4; charset=utf-8"

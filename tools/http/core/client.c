@@ -7,7 +7,7 @@
 
 #include "raft/identity/label.h"
 #include "raft/identity/root.h"
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 
 struct client *client_new(struct server *s, int socket, const struct sockaddr *address)
 {

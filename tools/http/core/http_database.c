@@ -4,7 +4,7 @@
 #include <sys/stat.h>
 
 #include "raft/identity/label.h"
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 bool http_database_is_directory(const struct http_database *d)
 {

@@ -18,9 +18,9 @@
 #include "tools/http/databases/database_pool.h"
 #include "tools/http/databases/lookup.h"
 #include "tools/http/sql/member.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
-#include "vfs/util/patterns.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/patterns.h"
 
 void databases_list(struct http_request *r)
 {

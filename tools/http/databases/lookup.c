@@ -5,8 +5,8 @@
 #include "tools/common/statement.h"
 #include "tools/http/core/reply.h"
 #include "tools/http/sql/member.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/sync_names.h"
 
 #define COUNT_LASTS_MS 100U
 

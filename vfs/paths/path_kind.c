@@ -1,4 +1,4 @@
-#include "vfs/util/path_kind.h"
+#include "vfs/paths/path_kind.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -6,12 +6,12 @@
 #include <string.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/partial.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/file_tests.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/partial.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
 
 #define RECORDS SYNC_FILE_PREFIX "copy"

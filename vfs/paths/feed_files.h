@@ -6,7 +6,7 @@
 #include <stdbool.h>
 #include <string.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 #define FEED_FILE "changes" /* a SQLite database */
 #define FEED_STATE_FILE FEED_FILE "-state"

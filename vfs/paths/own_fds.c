@@ -1,5 +1,5 @@
 /* The states, the invariant and the failure case are described in own_fds.h. */
-#include "vfs/util/own_fds.h"
+#include "vfs/paths/own_fds.h"
 
 #include <dlfcn.h>
 #include <errno.h>
@@ -11,8 +11,8 @@
 #include <string.h>
 #include <time.h>
 
+#include "vfs/paths/open_sign.h"
 #include "vfs/util/clock.h"
-#include "vfs/util/open_sign.h"
 
 #define MARK SIGWINCH
 #define OPEN_WAIT_MS 100u

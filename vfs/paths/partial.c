@@ -1,4 +1,4 @@
-#include "vfs/util/partial.h"
+#include "vfs/paths/partial.h"
 
 #include <errno.h>
 #include <fcntl.h>

@@ -1,5 +1,5 @@
 /* Nothing is opened to look at it: closing any descriptor of app.db would drop this process's locks on it. */
-#include "vfs/util/place.h"
+#include "vfs/paths/place.h"
 
 #include <errno.h>
 #include <sys/stat.h>

@@ -9,9 +9,9 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/sync_names.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/sync_names.h"
 
 #define FORMER_PREFIX "former-"
 #define FORMER_PARTIAL_PREFIX "partial-" /* is written under the shared lock */

@@ -1,5 +1,5 @@
 /* See ownership.h. */
-#include "vfs/util/ownership.h"
+#include "vfs/paths/ownership.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -9,16 +9,16 @@
 #include <string.h>
 #include <unistd.h>
 
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/data_scope.h"
+#include "vfs/paths/feed_files.h"
+#include "vfs/paths/patterns.h"
+#include "vfs/paths/placeholder.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/acl.h"
-#include "vfs/util/data_dir.h"
-#include "vfs/util/data_scope.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/feed_files.h"
 #include "vfs/util/file_rights.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/patterns.h"
-#include "vfs/util/placeholder.h"
-#include "vfs/util/sync_names.h"
 #include "vfs/util/text_match.h"
 #include "vfs/util/tree.h"
 

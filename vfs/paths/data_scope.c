@@ -1,14 +1,14 @@
 /* The variable has a line for each of the directory, the member and the key, and then one for each exclusion. */
-#include "vfs/util/data_scope.h"
+#include "vfs/paths/data_scope.h"
 
 #include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
 
-#include "vfs/util/data_dir.h"
-#include "vfs/util/exclusions.h"
-#include "vfs/util/path_kind.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/exclusions.h"
+#include "vfs/paths/path_kind.h"
 
 #define KEY_ROOM 16
 #define BEFORE_OTHER_CONSTRUCTORS 101

@@ -8,7 +8,7 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 /* The lock's name stands between these in that of the database which holds the files. */
 #define FILE_PACK_PAGE_SIZE 16384 /* a pack has mostly large rows, and each page costs a write and a checksum */

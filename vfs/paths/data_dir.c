@@ -1,4 +1,4 @@
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 #include <stdio.h>
 

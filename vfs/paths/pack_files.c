@@ -1,4 +1,4 @@
-#include "vfs/util/pack_files.h"
+#include "vfs/paths/pack_files.h"
 
 #include <dirent.h>
 #include <errno.h>
@@ -8,10 +8,10 @@
 #include <sys/file.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/fd.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/sync_names.h"
 
 /* The number 0 marks a copy that was only in the way, and may belong to a backup. */
 #define DROPPED_PATTERN "-dropped-[1-9]*"

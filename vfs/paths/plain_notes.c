@@ -1,12 +1,12 @@
-#include "vfs/util/plain_notes.h"
+#include "vfs/paths/plain_notes.h"
 
 #include <fcntl.h>
 #include <string.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
 
 /* An import changes the two format versions, the change counter, and the two numbers at the end. */
 #define AT_VERSIONS 18

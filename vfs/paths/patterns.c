@@ -1,11 +1,11 @@
-#include "vfs/util/patterns.h"
+#include "vfs/paths/patterns.h"
 
 #include <stdio.h>
 #include <string.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
-#include "vfs/util/path_kind.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/path_kind.h"
 #include "vfs/util/typed.h"
 #include "vfs/util/wildcard.h"
 

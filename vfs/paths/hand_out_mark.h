@@ -6,9 +6,9 @@
 
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/sync_names.h"
 #include "vfs/util/off_stack.h"
-#include "vfs/util/sync_names.h"
 
 #define PAUSE_FILE_PREFIX SYNC_FILE_PREFIX "paused."
 #define HAND_OUT_MARK PAUSE_FILE_PREFIX "out"

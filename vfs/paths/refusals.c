@@ -1,4 +1,4 @@
-#include "vfs/util/refusals.h"
+#include "vfs/paths/refusals.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -9,9 +9,9 @@
 #include <time.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
-#include "vfs/util/ownership.h"
-#include "vfs/util/run_variables.h"
+#include "vfs/paths/data_dir.h"
+#include "vfs/paths/ownership.h"
+#include "vfs/paths/run_variables.h"
 
 #define COUNTED_S 60
 

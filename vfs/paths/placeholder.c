@@ -1,4 +1,4 @@
-#include "vfs/util/placeholder.h"
+#include "vfs/paths/placeholder.h"
 
 #include <errno.h>
 #include <fcntl.h>
@@ -8,9 +8,9 @@
 #include <sys/file.h>
 #include <unistd.h>
 
+#include "vfs/paths/ownership.h"
 #include "vfs/util/clock.h"
 #include "vfs/util/fd.h"
-#include "vfs/util/ownership.h"
 
 #define SUFFIX DATA_SUFFIX "/" DATA_PLACEHOLDER
 #define WAIT_MS 10000u

@@ -1,11 +1,11 @@
-#include "vfs/util/open_sign.h"
+#include "vfs/paths/open_sign.h"
 
 #include <errno.h>
 #include <fcntl.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 
 /* It makes the system call itself, because the preloaded library replaces the C library's functions. */
 void open_sign_give(const char *database)

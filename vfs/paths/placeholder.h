@@ -27,7 +27,7 @@
 #include <stdbool.h>
 #include <sys/stat.h>
 
-#include "vfs/util/data_dir.h"
+#include "vfs/paths/data_dir.h"
 #include "vfs/util/err.h"
 
 bool placeholder_exists(const char *path);

@@ -1,4 +1,4 @@
-#include "vfs/util/exclusions.h"
+#include "vfs/paths/exclusions.h"
 
 #include <fnmatch.h>
 #include <stdio.h>
