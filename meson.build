@@ -11,7 +11,7 @@ project('dust', 'c',
 )
 
 cc = meson.get_compiler('c')
-# The packages are made with Debian's compilers, for no other builds for Arm and musl (tools/packaging/standalone/target.sh).
+# The packages are made with Debian's compilers, for no other builds for Arm and musl (tools/dev/packaging/standalone/target.sh).
 if cc.get_id() == 'gcc' and not cc.version().version_compare('>=16') and not meson.get_external_property('is_package', false)
   error('GCC is @0@, but dust needs 16 or later. Delete this build folder. '.format(cc.version()) +
     'Then name a newer GCC in CC, or run ./tools/install, which can fetch one. See "The compiler" in docs/install.md')

@@ -80,7 +80,7 @@ static int save_object(struct dl_phdr_info *info, size_t size, void *ctx)
 }
 
 /* The self-contained library has nanomsg linked in, with all its variables in the section nanomsg_variables (see
- * tools/packaging/standalone/nanomsg.ld). The linker defines these bounds. In other builds they are null. */
+ * tools/dev/packaging/standalone/nanomsg.ld). The linker defines these bounds. In other builds they are null. */
 extern uint8_t section_start[] __asm__("__start_nanomsg_variables") __attribute__((weak));
 extern uint8_t section_stop[] __asm__("__stop_nanomsg_variables") __attribute__((weak));
 

@@ -1,4 +1,4 @@
-"""The examples in tools/packaging/deploy, run with the command lines, environment and mounts that their files give.
+"""The examples in tools/dev/packaging/deploy, run with the command lines, environment and mounts that their files give.
 
 A small server stands in for Gitea. tests/packages/test_containers.py runs the real one, under podman."""
 import json
@@ -20,7 +20,7 @@ from manifest import Manifest
 from manual import ROOT, blocks
 from tool import run
 
-EXAMPLES = Path(__file__).resolve().parents[2] / "tools/packaging/deploy"
+EXAMPLES = Path(__file__).resolve().parents[2] / "tools/dev/packaging/deploy"
 DOCKERFILE = (EXAMPLES / "Dockerfile").read_text()
 ENTRYPOINT = json.loads(re.search(r"^ENTRYPOINT (.*)", DOCKERFILE, re.M)[1])
 HEALTHCHECK = json.loads(re.search(r"^HEALTHCHECK .* CMD (.*)", DOCKERFILE, re.M)[1])

@@ -9,7 +9,7 @@ import pytest
 
 from manual import ROOT
 
-DEPLOY = ROOT / "tools/packaging/deploy"
+DEPLOY = ROOT / "tools/dev/packaging/deploy"
 
 
 @pytest.mark.parametrize("target, machine", [("", platform.machine()), ("amd64", "x86_64"), ("arm64", "aarch64")])

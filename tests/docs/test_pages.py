@@ -19,7 +19,7 @@ def test_links_resolve(page):
 
 def test_links_resolve_in_the_installed_manual(tmp_path):
     """The deb and the tarball get their manual from this script."""
-    subprocess.run([ROOT / "tools/packaging/copy-manual", tmp_path], check=True)
+    subprocess.run([ROOT / "tools/dev/packaging/copy-manual", tmp_path], check=True)
     assert faults_of_installed_manual(tmp_path) == []
 
 

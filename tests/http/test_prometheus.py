@@ -1,4 +1,4 @@
-"""/metrics, and the alert rules in tools/packaging/deploy."""
+"""/metrics, and the alert rules in tools/dev/packaging/deploy."""
 import os
 import re
 import shutil

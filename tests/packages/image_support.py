@@ -9,7 +9,7 @@ import fresh_root
 from cluster import wait_until
 from native_support import HERE, ROOT, run
 
-DEPLOY = ROOT / "tools/packaging/deploy"
+DEPLOY = ROOT / "tools/dev/packaging/deploy"
 TWO_LINES = ["COPY --from=dust /dust /usr/local/bin/dust",
              'ENTRYPOINT ["dust", "run", "--data", "/data", "--"]']
 APP_UID = 1000

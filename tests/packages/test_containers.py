@@ -63,8 +63,8 @@ def test_the_image_has_the_command_its_notices_and_certificates(podman, tmp_path
 def test_the_image_for_a_platform_has_its_command(podman, static_command, tmp_path, machine, name):
     static = Path(static_command(machine))
     podman.shell(f"""
-        tools/packaging/deploy/prepare-image
-        docker build --platform linux/{name} -f tools/packaging/deploy/Dockerfile -t dust-{name} .
+        tools/dev/packaging/deploy/prepare-image
+        docker build --platform linux/{name} -f tools/dev/packaging/deploy/Dockerfile -t dust-{name} .
         docker cp "$(docker create --network=none localhost/dust-{name})":/dust copied
     """, copy_checkout(static, tmp_path))
     assert podman("image", "inspect", "--format={{.Architecture}}", f"dust-{name}") == f"{name}\n"

@@ -17,7 +17,7 @@ from npm_support import needs_npm, node_on, npm_install
 pytestmark = pytest.mark.skipif(MACHINE != "x86_64", reason="needs an x86-64 processor")
 
 BUILD_SQLITE = """
-. "$1/tools/packaging/standalone/sources.sh"
+. "$1/tools/dev/packaging/standalone/sources.sh"
 sources_open "$PWD/apt" amd64 libsqlite3-dev
 fetch_patched sqlite3 "$PWD/source"
 source/configure --disable-tcl --disable-readline

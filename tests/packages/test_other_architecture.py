@@ -11,7 +11,7 @@ DEB = f"dust_{VERSION}_{DEB_ARCHITECTURES[OTHER]}.deb"
 
 # apt downloads what the deb depends on, so a wrong or missing dependency shows.
 MAKE_ROOT = """
-    . tools/packaging/standalone/target.sh
+    . tools/dev/packaging/standalone/target.sh
     target_select "$1"
     target_use "$2"
     sources_open "$2/apt" "$architecture" sqlite3

@@ -104,7 +104,7 @@ def test_the_service_moves_and_standbys_are_healthy(box):
 
 def test_the_other_recipes_have_the_same_health_check():
     recipes = [block.text for block in BLOCKS if "ENTRYPOINT" in block.text]
-    recipes.append((ROOT / "tools/packaging/deploy/gitea/Dockerfile").read_text())
+    recipes.append((ROOT / "tools/dev/packaging/deploy/gitea/Dockerfile").read_text())
     assert [health_check(text) for text in recipes] == [["dust", "ready", "/data"]] * 2
 
 

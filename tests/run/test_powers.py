@@ -131,7 +131,7 @@ def test_the_python_package_has_the_powers_under_dust_run(box):
         sys.modules["sqlite_dust._files"] = types.SimpleNamespace(version=str, loadable_path=None)  # it is not built
         import sqlite_dust
         result, = sqlite_dust.connect("data/app.db").execute("SELECT dust_checkpoint()").fetchone()
-        """, ROOT + "/tools/packaging/python")
+        """, ROOT + "/tools/dev/packaging/python")
     assert head == program.one("SELECT dust_head()")
 
 

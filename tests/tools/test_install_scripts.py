@@ -28,7 +28,7 @@ def tree(tmp_path):
     for name in ("tools/install", "tools/package", "tools/dev/lib.sh", "VERSION", "meson_options.txt"):
         shutil.copy(ROOT / name, tmp_path / name)
     for name, line in BUILDERS.items():
-        script = tmp_path / "tools/packaging" / name
+        script = tmp_path / "tools/dev/packaging" / name
         script.parent.mkdir(parents=True, exist_ok=True)
         script.write_text(f'#!/bin/bash\n{line}\nls dist >"$out" 2>/dev/null || true\n')
         script.chmod(0o755)

@@ -23,7 +23,7 @@ class System:
             (folder / name).mkdir(parents=True)
         for name in ("tools/install", "tools/demo", "tools/check", "tools/package", "tools/dev/lib.sh", "VERSION"):
             shutil.copy(ROOT / name, folder / name)
-        for name in ("tools/packaging/static", "tools/packaging/standalone"):
+        for name in ("tools/dev/packaging/static", "tools/dev/packaging/standalone"):
             shutil.copytree(ROOT / name, folder / name)
         for name in ("cat", "cp", "dirname", "env", "mkdir", "mktemp", "realpath", "rm", "sed", "tail", "uname"):
             (folder / "bin" / name).symlink_to(shutil.which(name))
@@ -114,7 +114,7 @@ def test_an_old_gcc_is_refused_unless_another_can_be_fetched(system):
 
 
 @pytest.mark.parametrize("compiler, before", [
-    ("echo 16.2.0", ""), ("echo clang version 14.0.6", ""), ("echo 12.2.0", ". tools/packaging/standalone/target.sh")])
+    ("echo 16.2.0", ""), ("echo clang version 14.0.6", ""), ("echo 12.2.0", ". tools/dev/packaging/standalone/target.sh")])
 def test_a_new_gcc_clang_and_the_packages_need_no_other_compiler(system, compiler, before):
     system.offer({**SUITABLE, "gcc": "4:12.2.0-3"})
     system.program("cc", compiler)
