@@ -100,7 +100,7 @@ if static
     pic: true,
   )
   dust_command = executable('dust', dust_command_sources, static_sources,
-    archive_found ? 'tools/archive/module.c' : [],
+    archive_found ? 'tools/dust/archive/module.c' : [],
     whole ? dustext_sources : [],
     link_whole: [dusthttp, whole ? [] : dustext],
     link_with: [archive_found ? dustarchive : [], dustchanges, dustdoctor, dustcommon, layers],
@@ -115,7 +115,7 @@ if static
   subdir_done()
 endif
 
-dust_lib = shared_library('dust', 'tools/preload/version_mark.c',
+dust_lib = shared_library('dust', 'tools/dust/run/preload/version_mark.c',
   whole ? dustext_sources : [],
   link_whole: whole ? [] : dustext,
   link_with: layers,
@@ -204,7 +204,7 @@ if http_found
   product += dust_http_lib
 endif
 if archive_found
-  dust_archive_lib = shared_module('dust-archive', 'tools/archive/module.c',
+  dust_archive_lib = shared_module('dust-archive', 'tools/dust/archive/module.c',
     include_directories: root,
     link_args: ['-Wl,-soname,libdust-archive.so', '-Wl,--exclude-libs,ALL'],
     link_with: [dustarchive, dustcommon, layers], # the last for the format of a log entry

@@ -86,7 +86,7 @@ test('alert',
 
 # The linker drops the functions of hand_out.c that the test does not reach, and with them the rest of the command.
 test('hand_out',
-  executable('test_hand_out', 'unit/tools/test_hand_out.c', '../tools/pause/hand_out.c', '../tools/dust/query.c',
+  executable('test_hand_out', 'unit/tools/test_hand_out.c', '../tools/dust/run/pause/hand_out.c', '../tools/dust/cli/query.c',
     include_directories: root,
     c_args: ['-ffunction-sections', '-fdata-sections'],
     link_args: '-Wl,--gc-sections',
@@ -98,7 +98,7 @@ test('hand_out',
 
 foreach name : ['stop_signals', 'supervision']
   test(name,
-    executable('test_' + name, 'unit/tools/test_' + name + '.c', '../tools/run/' + name + '.c',
+    executable('test_' + name, 'unit/tools/test_' + name + '.c', '../tools/dust/run/' + name + '.c',
       include_directories: root,
       dependencies: cmocka,
     ),
@@ -129,7 +129,7 @@ endforeach
 
 # The small files of a data directory, including the command's.
 test('data_dir',
-  executable('fuzz_data_dir', 'fuzz/fuzz_data_dir.c', 'fuzz/replay.c', '../tools/dust/known_archives.c',
+  executable('fuzz_data_dir', 'fuzz/fuzz_data_dir.c', 'fuzz/replay.c', '../tools/dust/restore/known_archives.c',
     include_directories: root,
     link_with: [dustcommon, dustraft, dustvfs],
     dependencies: [sqlite3, raft, libuv, nanomsg, libsodium, threads],
@@ -142,11 +142,11 @@ test('data_dir',
 
 # The decoders of settings, with the sources that each needs.
 fuzz_settings = {
-  'config_file': files('../tools/dust/config_file.c'),
-  'data_record': files('../tools/run/data_record.c'),
-  'invitation': files('../tools/dust/config_file.c', '../tools/setup/dialog.c', '../tools/setup/invitation.c'),
+  'config_file': files('../tools/dust/cli/config_file.c'),
+  'data_record': files('../tools/dust/run/data_record.c'),
+  'invitation': files('../tools/dust/cli/config_file.c', '../tools/dust/setup/dialog.c', '../tools/dust/setup/invitation.c'),
   'option': option_table,
-  'stored_rights': files('../tools/file_replication/stored_rights.c'),
+  'stored_rights': files('../tools/dust/run/files/stored_rights.c'),
 }
 foreach name, parts : fuzz_settings
   test(name,
@@ -169,7 +169,7 @@ fuzz_http = {'body': ['sql/body', 'sql/parsing', 'util/dates', 'util/json_input'
 foreach name, parts : http_found ? fuzz_http : {}
   fuzz_sources = ['fuzz/fuzz_' + name + '.c', 'fuzz/replay.c']
   foreach part : parts
-    fuzz_sources += '../tools/http/' + part + '.c'
+    fuzz_sources += '../tools/dust/http/' + part + '.c'
   endforeach
   test(name,
     executable('fuzz_' + name, fuzz_sources, include_directories: root, link_with: dustcommon,
@@ -232,7 +232,7 @@ fuzz_sources = ['fuzz/fuzz_view.c', 'fuzz/replay.c']
 foreach part : ['block_set', 'caller', 'lockers', 'reads', 'copy', 'descriptors', 'filter', 'descriptor_passing',
   'early_lock', 'stuck',
   'pager_probe', 'rollback_mode', 'seccomp_library', 'transactions', 'versions', 'view', 'wal_index', 'wal_mode', 'wal_updates', 'written']
-  fuzz_sources += '../tools/view/' + part + '.c'
+  fuzz_sources += '../tools/dust/run/view/' + part + '.c'
 endforeach
 test('view',
   executable('fuzz_view', fuzz_sources, include_directories: root, link_with: [dustcommon, dustraft, dustvfs],

@@ -19,7 +19,7 @@ void admin_note_load(void)
         return;
     }
 
-    /* The libraries of `dust run` define it (tools/preload/system_sqlite.c). */
+    /* The libraries of `dust run` define it (tools/dust/run/preload/system_sqlite.c). */
     is_injecting = (bool (*)(void))dlsym(RTLD_DEFAULT, "dust_is_injecting");
     if (is_injecting == NULL || !is_injecting()) {
         is_loaded_by_program = true;

@@ -12,7 +12,7 @@ enum opener { OPENER_PROGRAM, OPENER_COMMAND, OPENER_RUN, OPENER_READER };
 
 extern enum opener dust_opener __attribute__((weak, visibility("default")));
 
-/* The command defines this too (tools/file_replication/creation.c). Its member calls it before it creates or imports the database at `path`.
+/* The command defines this too (tools/dust/run/files/creation.c). Its member calls it before it creates or imports the database at `path`.
  * It returns one of dust's codes. If *token is 0, it may set it to the lock's token, which then fences the creation. Any
  * thread but the event loop's. */
 struct err;

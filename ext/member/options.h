@@ -2,7 +2,7 @@
  *
  * option_table.c lists them. Each comes from the first of these that has it: a parameter of the database's URI, a DUST_
  * variable, the member's data directory (kept.h), its default. The `dust` command passes its flags as one of the first
- * two (tools/dust/member_options.h).
+ * two (tools/dust/cli/member_options.h).
  *
  * Below, `name` is a database file name that came from the copy of SQLite `lib`, which stores the URI parameters after
  * the name. */

@@ -114,7 +114,7 @@ int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r,
     return rv;
 }
 
-/* ---- dust_feeds, from what tools/changes/feed/feed_status.c publishes ---- */
+/* ---- dust_feeds, from what tools/dust/changes/feed/feed_status.c publishes ---- */
 
 /* Returns the values of a member's feed or webhook: "" if it has stopped, and NULL if there is none. Of two processes, one
  * that is idle or has stopped does not hide the other. */

@@ -32,7 +32,7 @@
 #include "vfs/paths/sync_names.h"
 #include "vfs/util/wall_clock.h"
 
-#define SHORT_MEMBERS_COLUMNS 9U /* that the command asks for without a connection (tools/dust/member_state.c) */
+#define SHORT_MEMBERS_COLUMNS 9U /* that the command asks for without a connection (tools/dust/host/member_state.c) */
 #define LOG_SLICE 512u           /* entries at a time: the member has other things to do */
 #define HISTOGRAM_FIRST_POWER 6u /* 64 us */
 #define HISTOGRAM_LAST_POWER 24u /* 17 s */

@@ -1,5 +1,5 @@
 /* vacated - the ids of the databases that have left their names, by a drop or a rename, since `dust run` last listed the databases
- * (tools/pause/left_databases.h). Any file at such a name may be the program's own, so it is no sign of a restore.
+ * (tools/dust/run/pause/left_databases.h). Any file at such a name may be the program's own, so it is no sign of a restore.
  *
  *   absent ──vacated_begin──▶ kept ──vacated_note──▶ longer ──vacated_clear, once a newer list is durable──▶ empty
  *

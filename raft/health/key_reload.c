@@ -1,5 +1,5 @@
 /* Once a second, a member that was given keys reads them again. So any process that may write to the data directory can give
- * the host process new ones (tools/dust/cluster_keys.c).
+ * the host process new ones (tools/dust/host/cluster_keys.c).
  *
  *   idle ──CHECK_TICKS──▶ reading in the thread pool ──other keys──▶ the channel seals and opens with those
  *

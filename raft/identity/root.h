@@ -30,7 +30,7 @@ int root_fix(const char *first_path, struct err *e);
 /* Has this member ever had an added database? */
 bool root_is_fixed(const char *first_path);
 
-/* Do databases that were restored with the first one still wait to be added (tools/dust/restored.c)? */
+/* Do databases that were restored with the first one still wait to be added (tools/dust/restore/restored.c)? */
 bool root_awaits_restored(const char *first_path);
 
 /* The part of `path` below the root, or NULL. */

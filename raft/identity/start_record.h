@@ -1,5 +1,5 @@
 /* start_record - how a `dust serve` or a `dust run` was started on a member. The doctor compares the records of all members, and
- * makes its commands from them. Other commands learn from them which directories are replicated (tools/file_replication/overlap.h).
+ * makes its commands from them. Other commands learn from them which directories are replicated (tools/dust/run/files/overlap.h).
  *
  * A record is one byte with the number of its fields, and then each field as text with a NUL. A later release may add fields.
  * Each has a file in the data directory, which its process keeps locked (start_file.h). Any thread.

@@ -1,4 +1,4 @@
-/* An archiver is a client of its member, in the host process or in another one (tools/archive/). It has no buffer of
+/* An archiver is a client of its member, in the host process or in another one (tools/dust/archive/). It has no buffer of
  * its own: it reports how far the archive has come, and the member keeps the log from there on.
  *
  *   unknown ──a report──▶ listed ──silent for SILENT_MS──▶ listed as stopped; no log is kept for it

@@ -561,7 +561,7 @@ static void follow_chunk(struct node *n, struct catalog_row *row, raft_index ind
     set_stream(c, row, stream);
 }
 
-/* Applies the part of an entry that is the same on every member. A restore repeats it (tools/archive/core/ledger.c).
+/* Applies the part of an entry that is the same on every member. A restore repeats it (tools/dust/archive/core/ledger.c).
  * False: out of memory. */
 static bool take_entry(struct node *n, raft_index index, const struct envelope *v)
 {

@@ -230,7 +230,7 @@ class Story:
 
 
 def index_named_by(data):
-    """The furthest index in an object's header (tools/archive/format/README.md)."""
+    """The furthest index in an object's header (tools/dust/archive/format/README.md)."""
     return max(struct.unpack_from("<Q", data, offset)[0] for offset in (80, 144))
 
 

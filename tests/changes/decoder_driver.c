@@ -15,10 +15,10 @@
 #include <sys/stat.h>
 
 #include "tests/changes/versions.h"
-#include "tools/changes/format/change_json.h"
-#include "tools/changes/rows/decoder.h"
-#include "tools/changes/rows/files.h"
-#include "tools/changes/rows/memory_parents.h"
+#include "tools/dust/changes/format/change_json.h"
+#include "tools/dust/changes/rows/decoder.h"
+#include "tools/dust/changes/rows/files.h"
+#include "tools/dust/changes/rows/memory_parents.h"
 
 struct driver {
     struct decoder *decoder;

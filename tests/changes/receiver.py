@@ -169,7 +169,7 @@ def holder_of(nodes):
 def await_position(nodes, index):
     """The members learn the sender's position five times a second. One that has just joined, and knows only a position
     from before its feed begins, would report a gap."""
-    def known_by(node):  # see `struct shared` in tools/changes/feed/state.c
+    def known_by(node):  # see `struct shared` in tools/dust/changes/feed/state.c
         return struct.unpack_from("Q", Path(node.data_dir, "changes-state").read_bytes(), 8)[0]
     wait_until("all members know the position", lambda: min(map(known_by, nodes)) >= index)
 

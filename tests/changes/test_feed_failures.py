@@ -1,4 +1,4 @@
-"""The failure cases at the top of tools/changes/feed/feed.c and catch_up.c."""
+"""The failure cases at the top of tools/dust/changes/feed/feed.c and catch_up.c."""
 import os
 import random
 

@@ -7,8 +7,8 @@
 #include <stdio.h>
 #include <string.h>
 
-#include "tools/changes/diff/script.h"
-#include "tools/changes/undo/undo.h"
+#include "tools/dust/changes/diff/script.h"
+#include "tools/dust/changes/undo/undo.h"
 
 static int apply(struct undo *u, sqlite3 *db, struct undo_outcome *outcome, struct err *e)
 {

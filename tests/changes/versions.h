@@ -5,8 +5,8 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/archive/util/buffer.h"
-#include "tools/changes/rows/version.h"
+#include "tools/dust/archive/util/buffer.h"
+#include "tools/dust/changes/rows/version.h"
 
 static inline int read_memory(void *user, uint64_t offset, void *out, size_t len, struct err *e)
 {

@@ -18,7 +18,7 @@ from manual import ROOT, section, table_rows
 REFERENCE = (ROOT / "docs" / "reference.md").read_text()
 MORE_TABLES = (ROOT / "ext" / "sql" / "TABLES.md").read_text()
 DATA_DIRECTORY = (ROOT / "ext" / "member" / "README.md").read_text()
-COMMAND = ["tools/common", "tools/doctor", "tools/preload", "tools/run", "tools/dust", "tools/backup"]
+COMMAND = ["tools/dust/common", "tools/dust/doctor/findings", "tools/dust/run/preload", "tools/dust/run", "tools/dust", "tools/dust/restore"]
 
 # Runs in a child process, because a member stays up until its process exits.
 ASK_MEMBER = """
@@ -162,7 +162,7 @@ def test_environment_variables():
 
 
 def test_subcommands():
-    names = set(re.findall(r"^int run_(\w+)\(struct request", source("tools/dust", "tools/backup"), re.MULTILINE))
+    names = set(re.findall(r"^int run_(\w+)\(struct request", source("tools/dust", "tools/dust/restore"), re.MULTILINE))
     assert_explained(names, "Subcommands", 18)
     for name in explained("Subcommands") - {"help"}:
         usage = subprocess.run([Path(LIB).parent / "dust", "help", name], env=child_env(), capture_output=True)

@@ -3,7 +3,7 @@
 #define DUST_TESTS_FUZZ_CONFIG_CHECKS_H
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/dust/config_file.h"
+#include "tools/dust/cli/config_file.h"
 
 /* A missing name or value counts as an empty one, as it does for config_get(). */
 static inline bool is_same_text(const char *a, const char *b)

@@ -1,4 +1,4 @@
-/* tools/archive/core/walk, point, ledger and image: the body of a log object is checked and applied. The input is a byte of
+/* tools/dust/archive/core/walk, point, ledger and image: the body of a log object is checked and applied. The input is a byte of
  * flags and the records.
  *
  *     1  each entry's checksum is put right first
@@ -8,9 +8,9 @@
 #include <unistd.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/archive/core/ledger.h"
-#include "tools/archive/core/walk.h"
-#include "tools/archive/restore/image.h"
+#include "tools/dust/archive/core/ledger.h"
+#include "tools/dust/archive/core/walk.h"
+#include "tools/dust/archive/restore/image.h"
 #include "vfs/format/entry_impl.h"
 
 #define PAGE_SIZE 512u

@@ -1,7 +1,7 @@
-/* tools/archive/format/manifest: the list of the databases in a snapshot. What is accepted has only names that are safe
+/* tools/dust/archive/format/manifest: the list of the databases in a snapshot. What is accepted has only names that are safe
  * as paths, and is encoded to the same bytes. */
 #include "tests/fuzz/fuzz.h"
-#include "tools/archive/format/manifest.h"
+#include "tools/dust/archive/format/manifest.h"
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {

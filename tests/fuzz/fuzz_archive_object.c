@@ -1,10 +1,10 @@
-/* tools/archive/format/object, object_decode. The input is a byte of flags and an object.
+/* tools/dust/archive/format/object, object_decode. The input is a byte of flags and an object.
  *
  *     1  the reader has a key
  *     2  the lengths, hashes and name are put right first, as by somebody who has the key
  *     4  the input is a body instead, which is encoded, decoded, and then changed in one bit */
 #include "tests/fuzz/fuzz.h"
-#include "tools/archive/format/object.h"
+#include "tools/dust/archive/format/object.h"
 
 #define NAME "0001/log/00000000000000000001"
 

@@ -3,12 +3,12 @@
 #include <ctype.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/archive/aws/credential_reply.h"
-#include "tools/archive/aws/s3_reply.h"
-#include "tools/archive/format/names.h"
-#include "tools/archive/target/s3_settings.h"
-#include "tools/archive/util/match.h"
-#include "tools/common/times.h"
+#include "tools/dust/archive/aws/credential_reply.h"
+#include "tools/dust/archive/aws/s3_reply.h"
+#include "tools/dust/archive/format/names.h"
+#include "tools/dust/archive/target/s3_settings.h"
+#include "tools/dust/archive/util/match.h"
+#include "tools/dust/common/times.h"
 #include "vfs/util/quantity.h"
 #include "vfs/util/wall_clock.h"
 

@@ -1,15 +1,15 @@
-/* tools/http/sql/body, body_from_json: the body of a data request. The input is the text.
+/* tools/dust/http/sql/body, body_from_json: the body of a data request. The input is the text.
  *
  * What is decoded is written out again by output.h, and must then decode to the same. The SQL also goes through
  * keywords.h, and each text through dates.h. */
 #include <math.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/common/utf8.h"
-#include "tools/http/sql/body.h"
-#include "tools/http/util/dates.h"
-#include "tools/http/util/keywords.h"
-#include "tools/http/util/output.h"
+#include "tools/dust/common/utf8.h"
+#include "tools/dust/http/sql/body.h"
+#include "tools/dust/http/util/dates.h"
+#include "tools/dust/http/util/keywords.h"
+#include "tools/dust/http/util/output.h"
 
 static const struct json_limits limits = {.depth = 6, .objects = 50};
 

@@ -1,4 +1,4 @@
-/* tools/dust/config_file: the file of flags.
+/* tools/dust/cli/config_file: the file of flags.
  *
  * The input is the file's text, up to its first NUL. A text that is refused leaves no lines behind. Otherwise each line is a
  * comment or a flag, and writing the lines out and reading them again gives the same ones. */

@@ -1,8 +1,8 @@
-/* tools/changes/format/cursor, feed_cursor_parse: a place in the change feed. The input is the text. */
+/* tools/dust/changes/format/cursor, feed_cursor_parse: a place in the change feed. The input is the text. */
 #include <regex.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/changes/format/cursor.h"
+#include "tools/dust/changes/format/cursor.h"
 
 #define UNTOUCHED 0x5a
 

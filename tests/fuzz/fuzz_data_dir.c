@@ -8,8 +8,8 @@
 #include "raft/identity/start_record.h"
 #include "raft/storage/names_file.h"
 #include "tests/fuzz/data_dir_files.h"
-#include "tools/common/sync_status.h"
-#include "tools/dust/known_archives.h"
+#include "tools/dust/common/sync_status.h"
+#include "tools/dust/restore/known_archives.h"
 #include "vfs/format/page_sum.h"
 
 #define UNTOUCHED 0x5a

@@ -1,11 +1,11 @@
-/* tools/run/data_record: the settings of `dust run --data`, as `dust exec` reads them.
+/* tools/dust/run/data_record: the settings of `dust run --data`, as `dust exec` reads them.
  *
  * The input is the file. One that is refused leaves the request as it was. Otherwise the request's texts are the file's first
  * fields, in their order, and the file has every path that is passed on. */
 #include <fcntl.h>
 
 #include "tests/fuzz/data_dir_files.h"
-#include "tools/run/data_record.h"
+#include "tools/dust/run/data_record.h"
 #include "vfs/paths/sync_names.h"
 
 static struct input record;

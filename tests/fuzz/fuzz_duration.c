@@ -1,8 +1,8 @@
-/* tools/http/util/duration, duration_parse: a duration in Go's notation. The input is the text. */
+/* tools/dust/http/util/duration, duration_parse: a duration in Go's notation. The input is the text. */
 #include <inttypes.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/http/util/duration.h"
+#include "tools/dust/http/util/duration.h"
 
 #define UNSET INT64_MIN
 

@@ -1,9 +1,9 @@
-/* tools/http/util/endpoint: an HTTP address, as in a request's Host and Origin.
+/* tools/dust/http/util/endpoint: an HTTP address, as in a request's Host and Origin.
  *
  * The input is the text. An accepted address has a valid port, nothing in its host that could lead to another one, and a path only
  * with a scheme. What is written out is accepted again, and names the same server. */
 #include "tests/fuzz/fuzz.h"
-#include "tools/http/util/endpoint.h"
+#include "tools/dust/http/util/endpoint.h"
 
 static void check_accepted(const struct endpoint *e)
 {

@@ -1,11 +1,11 @@
-/* tools/setup/invitation: the line that lets another machine join.
+/* tools/dust/setup/invitation: the line that lets another machine join.
  *
  * If the first byte is odd, the rest is a text of flags, of which the target makes an invitation with a correct hash. Otherwise the
  * rest is what a user has pasted. An invitation that is refused leaves no flags behind. One that is accepted is complete, has no
  * flag that runs a command, and survives encoding and a mail program's quoting. A changed character in it is noticed. */
 #include "tests/fuzz/config_checks.h"
-#include "tools/dust/stop.h"
-#include "tools/setup/invitation.h"
+#include "tools/dust/cli/stop.h"
+#include "tools/dust/setup/invitation.h"
 
 #define HASH_BYTES 16
 #define VARIANT sodium_base64_VARIANT_URLSAFE_NO_PADDING

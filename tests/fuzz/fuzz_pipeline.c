@@ -1,4 +1,4 @@
-/* tools/http/libsql/pipeline and stream: the body of a request in libSQL's protocol.
+/* tools/dust/http/libsql/pipeline and stream: the body of a request in libSQL's protocol.
  *
  * The first byte says how much SQL the stream has stored already. The rest is the text, which is decoded as a pipeline and as
  * a cursor. What is decoded is written out again, and must then decode to the same. Its conditions, and what it does to the
@@ -7,8 +7,8 @@
 #include <math.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/http/libsql/stream.h"
-#include "tools/http/util/output.h"
+#include "tools/dust/http/libsql/stream.h"
+#include "tools/dust/http/util/output.h"
 
 #define ROOM_LEFT 16U /* bytes, in a stream that is nearly full */
 

@@ -1,4 +1,4 @@
-/* tools/changes/rows, decoder_compare: the rows that differ between versions of a database, none of which is trusted.
+/* tools/dust/changes/rows, decoder_compare: the rows that differ between versions of a database, none of which is trusted.
  *
  *     1 byte     bit 0: report internal tables; bit 1: release the schema after each version; bit 2: JSON with marks;
  *                bit 3: pair by the declared key
@@ -11,9 +11,9 @@
  * outside the versions. They must report the same, unless SQLite finds a version damaged. */
 #include "tests/changes/versions.h"
 #include "tests/fuzz/fuzz.h"
-#include "tools/changes/format/change_json.h"
-#include "tools/changes/rows/decoder.h"
-#include "tools/changes/rows/memory_parents.h"
+#include "tools/dust/changes/format/change_json.h"
+#include "tools/dust/changes/rows/decoder.h"
+#include "tools/dust/changes/rows/memory_parents.h"
 
 #define SIZE_UNIT 128u
 #define VERSION_SIZE_MAX 65536u

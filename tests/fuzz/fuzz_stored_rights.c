@@ -1,9 +1,9 @@
-/* tools/file_replication/stored_rights: the input is the text of a `mode` column.
+/* tools/dust/run/files/stored_rights: the input is the text of a `mode` column.
  *
  * The result has lists that acl.c can work on. It survives encoding and decoding again, and the number
  * that older releases read gives the others no more than the list does. */
 #include "tests/fuzz/fuzz.h"
-#include "tools/file_replication/stored_rights.h"
+#include "tools/dust/run/files/stored_rights.h"
 
 /* Takes the place of the function in sql.c. No row is read here. */
 const char *sql_text(sqlite3_stmt *stmt, int column)

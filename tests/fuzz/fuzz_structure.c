@@ -1,10 +1,10 @@
-/* tools/changes/rows/structure, structure_check: whether a database's pages are sound. The input is the file.
+/* tools/dust/changes/rows/structure, structure_check: whether a database's pages are sound. The input is the file.
  *
  * The check reads nothing outside it. If it passes a file whose schema SQLite can read, SQLite's own check finds no fault in the pages. */
 #include <sqlite3.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/changes/rows/structure.h"
+#include "tools/dust/changes/rows/structure.h"
 #include "vfs/util/bytes.h"
 
 static int read_input(void *user, uint64_t offset, void *out, size_t len, struct err *e)

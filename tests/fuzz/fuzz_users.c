@@ -1,4 +1,4 @@
-/* tools/http/core/users: the file of --auth, and logins against it.
+/* tools/dust/http/core/users: the file of --auth, and logins against it.
  *
  * The input's first line is an Authorization header, and the rest is the file. A file that is refused gets an error. Otherwise a
  * request has the permissions of everyone, and more only if it is logged in. A token logs in exactly if the
@@ -6,9 +6,9 @@
 #include <strings.h>
 
 #include "tests/fuzz/fuzz.h"
-#include "tools/http/core/textfile.h"
-#include "tools/http/core/users.h"
-#include "tools/http/util/json_input.h"
+#include "tools/dust/http/core/textfile.h"
+#include "tools/dust/http/core/users.h"
+#include "tools/dust/http/util/json_input.h"
 
 /* These take the place of textfile.c, whose buffer of 4 MiB is slow under a sanitizer. The path is the file's text. */
 char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MAX])

@@ -1,4 +1,4 @@
-/* tools/view: a program's writes to its database, WAL, WAL index and journal. The input is a list of calls (view_steps.h), which
+/* tools/dust/run/view: a program's writes to its database, WAL, WAL index and journal. The input is a list of calls (view_steps.h), which
  * go to a real view on a member in memory.
  *
  * Whatever is committed has a valid header, and a size that the program has written. A call that is made again hides no
@@ -11,9 +11,9 @@
 
 #include "tests/fuzz/fuzz.h"
 #include "tests/fuzz/view_steps.h"
-#include "tools/common/complain.h"
-#include "tools/common/processes.h"
-#include "tools/view/view_impl.h"
+#include "tools/dust/common/complain.h"
+#include "tools/dust/common/processes.h"
+#include "tools/dust/run/view/view_impl.h"
 #include "vfs/format/mark.h"
 #include "vfs/format/new_header.h"
 #include "vfs/paths/data_dir.h"

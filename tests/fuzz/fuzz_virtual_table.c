@@ -1,9 +1,9 @@
-/* tools/changes/rows/virtual_table: the definition of a virtual table, from the schema of a database or an archive.
+/* tools/dust/changes/rows/virtual_table: the definition of a virtual table, from the schema of a database or an archive.
  *
  * The input's first line is that definition, and the rest is the definition of an ordinary table. The tokens that are found lie
  * within the text. Only a table that is named after the virtual table can be its own, and only NAME_content can hold its text. */
 #include "tests/fuzz/fuzz.h"
-#include "tools/changes/rows/virtual_table.h"
+#include "tools/dust/changes/rows/virtual_table.h"
 
 static bool is_within(struct token t, const char *text)
 {

@@ -7,7 +7,7 @@ import pytest
 
 from api import Server
 
-FOLDER = Path(__file__).resolve().parents[2] / "tools/http/console"
+FOLDER = Path(__file__).resolve().parents[2] / "tools/dust/http/console"
 TYPES = {".html": "text/html; charset=utf-8", ".css": "text/css; charset=utf-8",
          ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 FILES = sorted(path for path in FOLDER.iterdir() if path.suffix in TYPES)

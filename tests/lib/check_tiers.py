@@ -18,9 +18,9 @@ BUILD_SUITES = {
 SUITES_OF_CHANGE = {
     **{(f"tests/{suite}/",): [suite] for suite in SUITES},
     ("vfs/", "raft/", "ext/"): [*PROGRAM_SUITES, "cluster", "attach", "nth", "faults", "guest", "clients"],
-    ("tools/http/",): ["unit", "fuzz", "http", "clients"],
-    ("tools/archive/", "tools/changes/"): ["unit", "fuzz", "archive", "changes"],
-    ("tools/run/", "tools/doctor/", "tools/setup/"): ["unit", "fuzz", "run", "faults"],
+    ("tools/dust/http/",): ["unit", "fuzz", "http", "clients"],
+    ("tools/dust/archive/", "tools/dust/changes/"): ["unit", "fuzz", "archive", "changes"],
+    ("tools/dust/run/", "tools/dust/doctor/findings/", "tools/dust/setup/"): ["unit", "fuzz", "run", "faults"],
     ("tools/dev/", "docs/", "README.md", "CHANGELOG.md"): ["docs", "clients", "deploy", "tools"],
     ("",): SUITES}
 

@@ -13,7 +13,7 @@ import traceback
 TRACEME, SYSCALL, SETOPTIONS, GET_SYSCALL_INFO = 0, 24, 0x4200, 0x420E
 TRACESYSGOOD, EXITKILL = 1, 1 << 20
 
-# Those that tools/view/filter.c may trap, whatever their arguments, and close, which releases locks.
+# Those that tools/dust/run/view/filter.c may trap, whatever their arguments, and close, which releases locks.
 NAMES = """write pwrite64 ftruncate fsync fdatasync read pread64 fcntl fstat newfstatat statx mmap open openat creat
     unlink unlinkat close""".split()
 resolve = ctypes.CDLL("libseccomp.so.2").seccomp_syscall_resolve_name

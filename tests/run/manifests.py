@@ -1,4 +1,4 @@
-"""Tells a divergence of replicated files from a delay, by the machines' manifests (tools/file_replication/manifest.h).
+"""Tells a divergence of replicated files from a delay, by the machines' manifests (tools/dust/run/files/manifest.h).
 
 A machine has nothing pending if its manifest describes exactly what is on its disk, and none of that waits to be
 stored. Two such machines at the same version of the store will change nothing more. Any doubt counts as pending.

@@ -21,7 +21,7 @@ import threading
 import time
 
 PAGE = 4096  # a write within one is never seen in part
-CHANGES_MAX = 6  # of a path between two commits. More could make it busy (tools/file_replication/cut.h)
+CHANGES_MAX = 6  # of a path between two commits. More could make it busy (tools/dust/run/files/cut.h)
 RACE_S = 0.5  # then a waiting commit gets a lull. Without one, new files could be stored ahead of the rest
 BURSTS_MAX = 2000
 FILES_MAX = 500_000  # for --files-max. Only a pack is larger

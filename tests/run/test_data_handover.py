@@ -1,4 +1,4 @@
-"""The hand-over of a path from the files to the databases (tools/file_replication/databases.h), and a cluster's move
+"""The hand-over of a path from the files to the databases (tools/dust/run/files/databases.h), and a cluster's move
 to --data."""
 import itertools
 import json

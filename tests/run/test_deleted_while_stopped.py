@@ -1,4 +1,4 @@
-"""What is deleted while dust is stopped stays deleted wherever an edit stays (tools/file_replication/deletions.h)."""
+"""What is deleted while dust is stopped stays deleted wherever an edit stays (tools/dust/run/files/deletions.h)."""
 import subprocess
 
 import pytest

@@ -1,4 +1,4 @@
-"""A first start under --data leaves its large SQLite files to the import (tools/file_replication/deferral.h).
+"""A first start under --data leaves its large SQLite files to the import (tools/dust/run/files/deferral.h).
 
 A deferred file is stored after ten seconds anyway, so each test also accepts that."""
 import sqlite3

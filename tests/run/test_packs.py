@@ -1,4 +1,4 @@
-"""The packs of a store of files (tools/file_replication/packs.h), scaled down to a few chunks each."""
+"""The packs of a store of files (tools/dust/run/files/packs.h), scaled down to a few chunks each."""
 import itertools
 import os
 import random

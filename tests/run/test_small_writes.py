@@ -1,4 +1,4 @@
-"""A small write in place costs about its own size, and comes back in every way (tools/file_replication/chunks.h)."""
+"""A small write in place costs about its own size, and comes back in every way (tools/dust/run/files/chunks.h)."""
 import pytest
 
 import tool

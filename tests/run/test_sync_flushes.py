@@ -1,4 +1,4 @@
-"""A flush waits until `dust run --files` has stored the file (tools/database_file/flush_request.h)."""
+"""A flush waits until `dust run --files` has stored the file (tools/dust/run/database_file/flush_request.h)."""
 import errno
 import os
 import subprocess

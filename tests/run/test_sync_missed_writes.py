@@ -1,4 +1,4 @@
-"""Writes that inotify does not report (tools/file_replication/blind_spots.h)."""
+"""Writes that inotify does not report (tools/dust/run/files/blind_spots.h)."""
 import mmap
 import os
 import signal

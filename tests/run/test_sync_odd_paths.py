@@ -1,5 +1,5 @@
 """One path that `dust run --files` cannot read or write stops nothing, and is named
-(tools/file_replication/skipped.h)."""
+(tools/dust/run/files/skipped.h)."""
 import contextlib
 import errno
 import os

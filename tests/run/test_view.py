@@ -1,4 +1,4 @@
-"""A program with its own SQLite reads and writes a member through `dust run --builtin-sqlite` (tools/view/view.h)."""
+"""A program with its own SQLite reads and writes a member through `dust run --builtin-sqlite` (tools/dust/run/view/view.h)."""
 import os
 import time
 
@@ -329,7 +329,7 @@ def test_a_storm_of_signals_repeats_no_commit(box, member):
 UNSEEN_LOCK = """
     import ctypes, fcntl, struct
     kind, byte, is_taken = arg
-    fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == kind)  # tools/view/range.h
+    fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == kind)  # tools/dust/run/view/range.h
 
     def set_lock(kind):
         number = {"x86_64": 72, "aarch64": 25}[os.uname().machine]

@@ -1,4 +1,4 @@
-"""A default read through the view sees every commit that has returned, or it fails (tools/view/reads.c)."""
+"""A default read through the view sees every commit that has returned, or it fails (tools/dust/run/view/reads.c)."""
 import fcntl
 import os
 import signal
@@ -131,7 +131,7 @@ def test_a_descriptor_that_has_locked_is_the_same_file_as_its_path(box):
     program.close("second")
     program.sql("BEGIN IMMEDIATE")
     assert program.py("""
-        fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == 0)  # tools/view/range.h
+        fd = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == 0)  # tools/dust/run/view/range.h
         result = os.path.samestat(os.fstat(fd), os.stat(arg))
     """, a.path)
 

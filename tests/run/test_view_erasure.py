@@ -1,4 +1,4 @@
-"""After a VACUUM, deleted values are gone from the private files of each view (tools/view/wal_updates.c)."""
+"""After a VACUUM, deleted values are gone from the private files of each view (tools/dust/run/view/wal_updates.c)."""
 import pytest
 
 from erasing import ERASE, VALUE, files_with_value, store, unnamed_files_with_value, wait_erased

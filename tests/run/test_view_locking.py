@@ -40,7 +40,7 @@ CHECKPOINT_IN_A_THREAD = """
     sys.thread.start()
 """
 HOLDS_WRITE_LOCK = """
-    index = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == 3)  # tools/view/range.h
+    index = max(fd for fd in map(int, os.listdir("/proc/self/fd")) if fd % 4 == 3)  # tools/dust/run/view/range.h
     with open("/proc/locks") as locks:
         result = any("WRITE" in line and ":%d 120 " % os.fstat(index).st_ino in line for line in locks)
 """

@@ -49,7 +49,7 @@ def test_a_sanitizer_runs_only_the_tests_that_are_marked_for_it():
 
 
 @pytest.mark.parametrize("path, needed, not_needed", [
-    ("tools/http/server.c", {"http"}, {"sim", "changes"}), ("raft/node/loop.c", {"sim", "faults"}, {"http"}),
+    ("tools/dust/http/server.c", {"http"}, {"sim", "changes"}), ("raft/node/loop.c", {"sim", "faults"}, {"http"}),
     ("tests/changes/test_undo.py", {"changes"}, {"http"}), ("docs/clients.md", {"clients"}, {"sim"}),
     ("tests/lib/cluster.py", {"sim", "http", "tools"}, set())])
 def test_the_second_tier_of_a_change(monkeypatch, path, needed, not_needed):

@@ -11,7 +11,7 @@ from cluster import SLOW
 
 ROOT = Path(__file__).resolve().parents[2]
 SETTINGS = [".clang-format", ".clang-tidy", ".flake8", ".gitignore", ".shellcheckrc", "compile_flags.txt", "mypy.ini",
-            "tools/dev/lint/folders.txt", "tools/http/console/.eslintrc.json"]
+            "tools/dev/lint/folders.txt", "tools/dust/http/console/.eslintrc.json"]
 EXEMPT = "tools/dev/lint/exempt.txt"
 
 MISFORMATTED_C = "int   answer(void) { return 42; }\n"
@@ -108,7 +108,7 @@ def test_the_same_files_fail_once_they_are_not_exempt(tree):
     ("tools/new", "#!/usr/bin/env python3\n" + MISTYPED_PYTHON, "mypy", "[return-value]"),
     ("tools/new", UNQUOTED_SHELL, "shellcheck", "SC2086"),
     ("tools/new.sh", "# shellcheck shell=sh\nls $1\n", "shellcheck", "SC2086"),
-    ("tools/http/console/new.js", "document.body.innerHTML = location.hash;\n", "eslint", "no-restricted-properties"),
+    ("tools/dust/http/console/new.js", "document.body.innerHTML = location.hash;\n", "eslint", "no-restricted-properties"),
 ], ids=["format", "tidy-header", "tidy-analyzer", "header-alone", "flake8", "columns", "type-error", "untyped",
         "python-shebang", "shell-shebang", "shell-suffix", "javascript"])
 def test_a_finding_in_a_new_untracked_file_fails(tree, name, text, step, finding):
@@ -183,14 +183,14 @@ def test_an_upward_call_fails_without_any_include(tree):
 
 def test_the_tools_have_an_order_too(tree):
     tree.write("tools/dust/high.h", "int command(void);\n")
-    tree.write("tools/archive/core/low.h", '#include "tools/dust/high.h"\n')
-    assert "tools/dust/ is above tools/archive/core/" in tree.lint(failed=["includes"])
+    tree.write("tools/dust/archive/core/low.h", '#include "tools/dust/high.h"\n')
+    assert "tools/dust/ is above tools/dust/archive/core/" in tree.lint(failed=["includes"])
 
 
 def test_a_file_that_is_listed_beside_a_folder_has_its_place(tree):
-    tree.write("tools/run/high.h", "int command(void);\n")
-    tree.write("tools/run/preload.c", '#include "tools/run/high.h"\n')
-    assert "tools/run/ is above tools/preload/" in tree.lint(failed=["includes"])
+    tree.write("tools/dust/run/high.h", "int command(void);\n")
+    tree.write("tools/dust/run/preload/preload.c", '#include "tools/dust/run/high.h"\n')
+    assert "tools/dust/run/ is above tools/dust/run/preload/" in tree.lint(failed=["includes"])
 
 
 def test_a_large_cycle_of_calls_in_the_tools_fails(tree):

@@ -141,7 +141,7 @@ def test_a_kernel_that_cannot_run_the_view_is_named(system, kernel, is_old):
 def test_the_limits_are_those_of_the_build(system):
     system.offer(dict.fromkeys(SUITABLE, "0.1"))
     needs = dict(re.findall(r"(\w+) is 0.1, but dust needs (.*?)\.\s", system.refusal(*INSTALL)))
-    build = (ROOT / "meson.build").read_text() + (ROOT / "tools/view/meson.build").read_text()
+    build = (ROOT / "meson.build").read_text() + (ROOT / "tools/dust/run/view/meson.build").read_text()
     for name, prefix in {"meson": "meson_", "SQLite": "'sqlite3', ", "libseccomp": "'libseccomp', "}.items():
         assert f"{prefix}version: '>={needs[name].removesuffix(' or later')}'" in build
     assert f"cc.version().version_compare('>={needs['GCC'].removesuffix(' or later')}')" in build

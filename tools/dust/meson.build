@@ -2,28 +2,28 @@
 option_table = files('../../ext/member/option_table.c')
 ext_copies = option_table + files('../../ext/member/misspelled.c', '../../ext/util/folder.c', '../../ext/util/leaving.c',
   '../../ext/util/rows.c')
-tables = files('command_table.c', 'completion.c', 'flag_table.c')
+tables = files('cli/command_table.c', 'cli/completion.c', 'cli/flag_table.c')
 dust_command_sources = backup_sources + files_sources + pause_sources + run_sources + setup_sources + sync_sources + view_sources
 dust_command_sources += alert_sources + webhook_sources + tables + files(
-  '../main.c', 'adopt.c', 'archive_history.c', 'archive_library.c', 'archive_settings.c', 'archiving.c',
-  'before_leave.c', 'behind_log.c', 'bench.c', 'change.c', 'changes.c', 'checkpoint_status.c', 'cluster_keys.c',
-  'command_line.c', 'config_file.c', 'config_flags.c', 'connect.c', 'copy.c', 'database_path.c', 'deadline.c',
-  'destination.c', 'directory.c', 'doctor.c', 'drop.c', 'empty_directories.c', 'examination.c', 'feeding.c', 'files.c', 'flags.c',
-  'greeting.c', 'help.c', 'host.c', 'host_log.c', 'http.c', 'import.c', 'known_archives.c', 'look.c', 'loose_copy.c', 'member_id.c',
-  'member_options.c', 'member_state.c', 'move_lock.c', 'only_database.c', 'output.c', 'own_stack.c', 'own_start.c',
-  'pasted.c', 'pipes.c', 'placed_files.c',
-  'plan.c', 'port_keeper.c', 'probe.c', 'progress.c', 'promotion.c', 'query.c', 'ready.c', 'recovered.c', 'refetch.c',
-  'rename.c', 'restore_if_empty.c', 'restored.c', 'saved_files.c', 'saved_owners.c', 'schema.c', 'serve.c',
-  'service_manager.c', 'shared_folders.c', 'short_command.c', 'sql.c', 'sql_input.c', 'sql_intent.c', 'stop.c',
-  'stream_names.c', 'temporary.c', 'unfinished.c',
+  'main.c', 'member/adopt.c', 'host/archive_history.c', 'cli/archive_library.c', 'cli/archive_settings.c', 'host/archiving.c',
+  'member/before_leave.c', 'cli/behind_log.c', 'member/bench.c', 'member/change.c', 'changes/changes.c', 'cli/checkpoint_status.c', 'host/cluster_keys.c',
+  'host/command_line.c', 'cli/config_file.c', 'cli/config_flags.c', 'cli/connect.c', 'restore/copy.c', 'cli/database_path.c', 'cli/deadline.c',
+  'cli/destination.c', 'cli/directory.c', 'doctor/doctor.c', 'member/drop.c', 'doctor/empty_directories.c', 'doctor/examination.c', 'host/feeding.c', 'member/files.c', 'cli/flags.c',
+  'cli/greeting.c', 'cli/help.c', 'host/host.c', 'host/host_log.c', 'host/http.c', 'host/import.c', 'restore/known_archives.c', 'member/look.c', 'cli/loose_copy.c', 'cli/member_id.c',
+  'cli/member_options.c', 'host/member_state.c', 'member/move_lock.c', 'cli/only_database.c', 'cli/output.c', 'cli/own_stack.c', 'host/own_start.c',
+  'cli/pasted.c', 'restore/pipes.c', 'restore/placed_files.c',
+  'host/plan.c', 'restore/port_keeper.c', 'host/probe.c', 'cli/progress.c', 'host/promotion.c', 'cli/query.c', 'cli/ready.c', 'restore/recovered.c', 'member/refetch.c',
+  'member/rename.c', 'restore/restore_if_empty.c', 'restore/restored.c', 'restore/saved_files.c', 'restore/saved_owners.c', 'cli/schema.c', 'host/serve.c',
+  'host/service_manager.c', 'host/shared_folders.c', 'cli/short_command.c', 'member/sql.c', 'member/sql_input.c', 'member/sql_intent.c', 'cli/stop.c',
+  'cli/stream_names.c', 'cli/temporary.c', 'cli/unfinished.c',
 )
-# The static command has tools/static/ instead of these.
-loading_sources = files('../common/libraries.c', '../run/preloading.c', '../view/seccomp_library.c')
+# The static command has tools/dust/static/ instead of these.
+loading_sources = files('common/libraries.c', 'run/preloading.c', 'run/view/seccomp_library.c')
 
 # The man page and the completion get their flags from the tables. Programs with a sanitizer do not run everywhere, and
 # the static command comes without documents.
 if get_option('b_sanitize') == 'none' and not static
-  flag_documents = executable('flag-documents', 'flag_documents.c', tables, option_table,
+  flag_documents = executable('flag-documents', 'cli/flag_documents.c', tables, option_table,
     include_directories: root,
     link_with: layers,
     dependencies: [sqlite3_headers, libsodium, threads],

@@ -1,7 +1,7 @@
 /* joint - a transaction that has the write locks of several replicated databases. Each database is a *part* of it.
  *
  * The log has no entry for two databases, so the parts that have changed commit one after the other. That is allowed where SQLite does
- * the same, for ANALYZE and the like, and with the option split_commits. tools/view/attached.c has the same rules for the view.
+ * the same, for ANALYZE and the like, and with the option split_commits. tools/dust/run/view/attached.c has the same rules for the view.
  *
  *   open ──the first changed part is to commit: joint_check──▶ refused, and SQLite rolls all parts back
  *                                                          └─▶ that part commits: joint_note_commit──▶ the others follow

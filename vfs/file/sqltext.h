@@ -14,7 +14,7 @@
 #define BATCH_MARK "/* dust batch of "
 #define BATCH_MARK_END " requests */"
 
-/* The text of a transaction that stores what a running program has done to its files (tools/file_replication/cut.h). The second says that
+/* The text of a transaction that stores what a running program has done to its files (tools/dust/run/files/cut.h). The second says that
  * a commit is waiting for it. */
 #define FILES_MARK "/* dust files */"
 #define AWAITED_FILES_MARK "/* dust files before a commit */"

@@ -19,7 +19,7 @@
 bool header_is_placeholder(const uint8_t *header);
 
 /* Does it stand for a file of size 0? That is a placeholder, or the page that is left when a program truncates or deletes the file
- * (tools/database_file/content.c). The latter has only its counters, and lacks the version number that SQLite writes with each commit. */
+ * (tools/dust/run/database_file/content.c). The latter has only its counters, and lacks the version number that SQLite writes with each commit. */
 bool header_is_empty(const uint8_t *header);
 
 /* Writes a whole placeholder page of this size. */

@@ -13,7 +13,7 @@
 struct data_scope {
     const char *directory; /* absolute, without symbolic links */
     const char *member;    /* the path of the member's first database */
-    const char *key;       /* of the directory, and its exclusions, as in tools/file_replication/settings.h */
+    const char *key;       /* of the directory, and its exclusions, as in tools/dust/run/files/settings.h */
     const char *exclusions;
 };
 

@@ -1,7 +1,7 @@
-/* exclusions - the patterns of --files-exclude, as they are kept in the store and matched with keys (tools/file_replication/settings.h).
+/* exclusions - the patterns of --files-exclude, as they are kept in the store and matched with keys (tools/dust/run/files/settings.h).
  *
  * In version 0.5.0 a `*` also matched slashes. A pattern whose meaning depends on that now has a mark in front, so it differs from the
- * one in force. The members then change over as they do for a removed exclusion (tools/file_replication/agreement.h), once all of them have the mark. */
+ * one in force. The members then change over as they do for a removed exclusion (tools/dust/run/files/agreement.h), once all of them have the mark. */
 #ifndef DUST_VFS_UTIL_EXCLUSIONS_H
 #define DUST_VFS_UTIL_EXCLUSIONS_H
 

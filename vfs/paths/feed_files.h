@@ -1,4 +1,4 @@
-/* feed_files - the files of the change feed (tools/changes/) in a member's data directory. The library never uses them.
+/* feed_files - the files of the change feed (tools/dust/changes/) in a member's data directory. The library never uses them.
  * It keeps them private, leaves them plain, and removes them with the rest. */
 #ifndef DUST_VFS_UTIL_FEED_FILES_H
 #define DUST_VFS_UTIL_FEED_FILES_H

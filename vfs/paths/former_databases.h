@@ -1,5 +1,5 @@
 /* former_databases - with --data, the copy of a dropped or replaced database waits in the member's directory `databases`, until
- * `dust run` collects it (tools/run/former_expiry.h). Its maker may be another user, who cannot enter FORMER_CONTENT_DIR.
+ * `dust run` collects it (tools/dust/run/former_expiry.h). Its maker may be another user, who cannot enter FORMER_CONTENT_DIR.
  *
  * Invariant: a copy gets the name of former_database_path only when it is complete. Any thread. */
 #ifndef DUST_VFS_UTIL_FORMER_DATABASES_H

@@ -1,5 +1,5 @@
 /* hand_out_mark - the file which says that a pause has handed the paths of a member's databases to the operator
- * (tools/pause/README.md). While it exists, the member keeps the application's databases as stand-ins, and changes
+ * (tools/dust/run/pause/README.md). While it exists, the member keeps the application's databases as stand-ins, and changes
  * nothing at their own paths. Any thread that may block. */
 #ifndef DUST_VFS_HAND_OUT_MARK_H
 #define DUST_VFS_HAND_OUT_MARK_H

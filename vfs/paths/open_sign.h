@@ -1,4 +1,4 @@
-/* open_sign - tells `dust run --data` that the last open of a database's file was dust's own (tools/run/outsiders.h).
+/* open_sign - tells `dust run --data` that the last open of a database's file was dust's own (tools/dust/run/outsiders.h).
  *
  * Call it once after each open of a file that may be a member's. The sign is a new time on a file that exists only while somebody
  * watches. Any thread, in any process; it keeps errno. */

@@ -1,4 +1,4 @@
-/* pack_files - the files of a store's packs (tools/file_replication/packs.h), which lie beside its index.
+/* pack_files - the files of a store's packs (tools/dust/run/files/packs.h), which lie beside its index.
  *
  * A member keeps the file of a dropped database, but it deletes that of a dropped pack.
  *

@@ -2,7 +2,7 @@
  * and the exact bytes with which it was imported.
  *
  * The notes are small files in the database's state directory. The view notes the journal mode for any database. All else is noted
- * only with --data, where the holder passes the notes on (tools/file_replication/database_status.h).
+ * only with --data, where the holder passes the notes on (tools/dust/run/files/database_status.h).
  *
  * Nothing is flushed or locked. Without its note, a database is in WAL mode, and is read with the header of its version. Any thread. */
 #ifndef DUST_VFS_UTIL_PLAIN_NOTES_H

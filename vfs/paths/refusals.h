@@ -26,7 +26,7 @@ enum refusal_kind {
     REFUSAL_UNSEEN_COMMITS,   /* such a SQLite has written */
     NOTE_EXTENSION,           /* no refusal: the program that `database` names has got the extension */
     NOTE_VIEW,                /* … or the view */
-    REFUSAL_OUTSIDER,         /* the first of some records of tools/run/outsiders.h, whose `database` is a sentence */
+    REFUSAL_OUTSIDER, /* the first of some records of tools/dust/run/outsiders.h, whose `database` is a sentence */
     REFUSAL_KINDS = REFUSAL_OUTSIDER + REFUSALS_OUTSIDERS
 };
 

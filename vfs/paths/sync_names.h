@@ -1,4 +1,4 @@
-/* sync_names - the names of what `dust run --files` keeps on disk (tools/file_replication/README.md). */
+/* sync_names - the names of what `dust run --files` keeps on disk (tools/dust/run/files/README.md). */
 #ifndef DUST_VFS_UTIL_SYNC_NAMES_H
 #define DUST_VFS_UTIL_SYNC_NAMES_H
 
@@ -22,10 +22,10 @@
 /* In the data directory of the first database. */
 #define SYNC_FILE_PREFIX "files-"
 #define SYNC_MANIFEST_SUFFIX ".manifest"
-#define DATA_SETTINGS SYNC_FILE_PREFIX "data.settings"  /* tools/run/data_record.h */
+#define DATA_SETTINGS SYNC_FILE_PREFIX "data.settings"  /* tools/dust/run/data_record.h */
 #define FLUSH_SOCKET SYNC_FILE_PREFIX "flush-%u.socket" /* the first is there from the first start with --files on */
 
-/* A pack (tools/file_replication/packs.h) is named like its store, with this sign and its id in hex after the lock's name. No lock's name has
+/* A pack (tools/dust/run/files/packs.h) is named like its store, with this sign and its id in hex after the lock's name. No lock's name has
  * the sign. */
 #define FILE_PACK_SIGN "+"
 #define FILE_PACK_ID_DIGITS 16
@@ -38,7 +38,7 @@ static inline bool is_directory_of_copies(const char *path)
     return strcmp(name, SET_ASIDE_NAME) == 0 || strcmp(name, FORMER_CONTENT_DIR) == 0;
 }
 
-/* See tools/database_file/rename_intent.h. */
+/* See tools/dust/run/database_file/rename_intent.h. */
 #define RENAME_INTENT_PREFIX ".dust.renaming."
 
 static inline bool is_rename_intent(const char *path)

@@ -1,4 +1,4 @@
-/* untrapped - how dust's code in a program makes a system call that the filter of `dust run` lets through (tools/view/filter.h). */
+/* untrapped - how dust's code in a program makes a system call that the filter of `dust run` lets through (tools/dust/run/view/filter.h). */
 #ifndef DUST_VFS_UTIL_UNTRAPPED_H
 #define DUST_VFS_UTIL_UNTRAPPED_H
 

@@ -1,5 +1,5 @@
 /* head_page - where the first page of a page store's file says which version is the newest. A program under `dust run` maps
- * that page, and so learns without a system call that its view is up to date (tools/view/status_page.h). Any thread. */
+ * that page, and so learns without a system call that its view is up to date (tools/dust/run/view/status_page.h). Any thread. */
 #ifndef DUST_VFS_STORE_HEAD_PAGE_H
 #define DUST_VFS_STORE_HEAD_PAGE_H
 

@@ -12,8 +12,8 @@
 #include <sys/mman.h>
 #include <unistd.h>
 
-#include "tools/archive/target/s3_settings.h"
-#include "tools/archive/util/md5.h"
+#include "tools/dust/archive/target/s3_settings.h"
+#include "tools/dust/archive/util/md5.h"
 
 #define EU "[default]\nregion = eu-west-3\n"
 #define SERVICES                                                                                                       \

@@ -19,8 +19,8 @@ tools_unit = {
   },
 }
 sync_unit = declare_dependency(
-  link_with: static_library('sync_unit', 'sync_machine.c', sync_decision_sources, files('../../../tools/database_file/names.c',
-      '../../../tools/database_file/mappings.c', '../../../tools/database_file/flush_request.c', '../../../raft/identity/database_name.c',
+  link_with: static_library('sync_unit', 'sync_machine.c', sync_decision_sources, files('../../../tools/dust/run/database_file/names.c',
+      '../../../tools/dust/run/database_file/mappings.c', '../../../tools/dust/run/database_file/flush_request.c', '../../../raft/identity/database_name.c',
       '../../../ext/util/folder.c', '../../../raft/util/smallfile.c'),
     include_directories: root,
     dependencies: [cmocka, sqlite3, libsodium, xxhash, threads],

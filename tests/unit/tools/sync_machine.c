@@ -9,11 +9,11 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-#include "tools/common/member_file.h"
-#include "tools/database_file/operations.h"
-#include "tools/file_replication/follow.h"
-#include "tools/file_replication/manifest.h"
-#include "tools/file_replication/store.h"
+#include "tools/dust/common/member_file.h"
+#include "tools/dust/run/database_file/operations.h"
+#include "tools/dust/run/files/follow.h"
+#include "tools/dust/run/files/manifest.h"
+#include "tools/dust/run/files/store.h"
 
 #define SCRIPT_SIZE 4096
 #define DEFAULT_MAX_BYTES (64 << 20)

@@ -1,4 +1,4 @@
-/* sync_machine - machines for the tests of tools/file_replication, in one process. Each has a directory `data` and a manifest. They share one
+/* sync_machine - machines for the tests of tools/dust/run/files, in one process. Each has a directory `data` and a manifest. They share one
  * plain SQLite file as the store, in place of a replicated one. */
 #ifndef DUST_TESTS_UNIT_TOOLS_SYNC_MACHINE_H
 #define DUST_TESTS_UNIT_TOOLS_SYNC_MACHINE_H
@@ -10,8 +10,8 @@
 
 #include <cmocka.h>
 
-#include "tools/file_replication/agreement.h"
-#include "tools/file_replication/cut.h"
+#include "tools/dust/run/files/agreement.h"
+#include "tools/dust/run/files/cut.h"
 
 #define N_MACHINES 3
 #define SYNC_TEST(name) cmocka_unit_test_setup_teardown(name, machines_set_up, machines_tear_down)

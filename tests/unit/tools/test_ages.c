@@ -7,8 +7,8 @@
 #include <cmocka.h>
 
 #include "tests/unit/tools/fake_clock.h"
-#include "tools/archive/core/ages.h"
-#include "tools/archive/core/retention.h"
+#include "tools/dust/archive/core/ages.h"
+#include "tools/dust/archive/core/retention.h"
 
 #define DAY_MS ((uint64_t)86400000)
 #define NONE 0

@@ -1,4 +1,4 @@
-/* tools/alert: watchers on simulated machines, in simulated time. Each seed chooses a cluster, incidents and troubles with the target,
+/* tools/dust/doctor/alert: watchers on simulated machines, in simulated time. Each seed chooses a cluster, incidents and troubles with the target,
  * and checks the messages that arrive. tests/run/test_alert_incidents.py has real machines. DUST_SEEDS sets the number of seeds. */
 #include <setjmp.h>
 #include <stdarg.h>
@@ -10,7 +10,7 @@
 
 #include <cmocka.h>
 
-#include "tools/alert/decision.h"
+#include "tools/dust/doctor/alert/decision.h"
 
 #define MACHINES_MAX 5
 #define RELAY_MAX_S 3

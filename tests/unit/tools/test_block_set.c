@@ -6,8 +6,8 @@
 
 #include <cmocka.h>
 
-#include "tools/view/block_set.h"
-#include "tools/view/sqlite_file.h"
+#include "tools/dust/run/view/block_set.h"
+#include "tools/dust/run/view/sqlite_file.h"
 
 #define END 260U
 

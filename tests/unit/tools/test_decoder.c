@@ -9,8 +9,8 @@
 #include <cmocka.h>
 
 #include "tests/changes/versions.h"
-#include "tools/changes/rows/decoder.h"
-#include "tools/changes/rows/memory_parents.h"
+#include "tools/dust/changes/rows/decoder.h"
+#include "tools/dust/changes/rows/memory_parents.h"
 
 #define FILL "WITH s(n) AS (VALUES (1) UNION ALL SELECT n + 1 FROM s LIMIT %d) INSERT INTO t SELECT 2 * n, %s FROM s"
 

@@ -8,9 +8,9 @@
 #include <cmocka.h>
 
 #include "tests/unit/tools/fake_clock.h"
-#include "tools/archive/core/retention.h"
-#include "tools/archive/format/manifest.h"
-#include "tools/archive/upload/expiry.h"
+#include "tools/dust/archive/core/retention.h"
+#include "tools/dust/archive/format/manifest.h"
+#include "tools/dust/archive/upload/expiry.h"
 
 #define DAY_MS ((uint64_t)86400000)
 #define DAY_US(day) ((20000 + (uint64_t)(day)) * DAY_MS * 1000)

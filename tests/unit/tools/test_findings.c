@@ -10,7 +10,7 @@
 
 #include "raft/identity/start_record.h"
 #include "raft/identity/start_values.h"
-#include "tools/doctor/findings.h"
+#include "tools/dust/doctor/findings/findings.h"
 
 struct fact {
     enum fact_table table;

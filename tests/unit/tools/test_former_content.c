@@ -1,10 +1,10 @@
 /* What is kept of deleted and replaced content, and what goes first. */
 #include "raft/identity/placement_lock.h"
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/common/former_content.h"
-#include "tools/file_replication/former_files.h"
-#include "tools/file_replication/store.h"
-#include "tools/run/former_expiry.h"
+#include "tools/dust/common/former_content.h"
+#include "tools/dust/run/files/former_files.h"
+#include "tools/dust/run/files/store.h"
+#include "tools/dust/run/former_expiry.h"
 #include "vfs/paths/former_databases.h"
 
 #define HOLDER (&machines[0])

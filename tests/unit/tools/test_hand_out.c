@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tools/pause/hand_out.h"
+#include "tools/dust/run/pause/hand_out.h"
 
 /* These stand in for paused_directory.c, which needs a member. */
 bool paused_has_files(const char *directory, bool skips_members)

@@ -9,8 +9,8 @@
 #include <float.h>
 #include <math.h>
 
-#include "tools/common/json.h"
-#include "tools/common/utf8.h"
+#include "tools/dust/common/json.h"
+#include "tools/dust/common/utf8.h"
 
 static char out[256];
 

@@ -8,8 +8,8 @@
 
 #include <cmocka.h>
 
-#include "tools/common/literal.h"
-#include "tools/common/utf8.h"
+#include "tools/dust/common/literal.h"
+#include "tools/dust/common/utf8.h"
 
 static sqlite3 *db;
 static sqlite3_stmt *parser, *row;

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "tools/run/own_sqlite.h"
+#include "tools/dust/run/own_sqlite.h"
 
 #define LOADER "/lib/ld.so"
 #define ONE_TEXT "database disk image is malformed"

@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tools/file_replication/query_plan.h"
+#include "tools/dust/run/files/query_plan.h"
 
 #define EMPTY_PACK "SELECT id FROM pack WHERE is_sealed AND NOT EXISTS (SELECT 1 FROM chunk WHERE chunk.pack = "
 

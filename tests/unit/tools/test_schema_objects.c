@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tools/changes/diff/objects.h"
+#include "tools/dust/changes/diff/objects.h"
 
 #define N_TABLES 1000
 #define COMPARISONS_FOR_A_TABLE 100 /* a linear search takes 500 on average */

@@ -11,7 +11,7 @@
 
 #include <cmocka.h>
 
-#include "tools/changes/rows/sorter.h"
+#include "tools/dust/changes/rows/sorter.h"
 
 #define RUN ((size_t)300) /* more items than are read from the file at once */
 #define PRIME 7919u

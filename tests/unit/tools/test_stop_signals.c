@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tools/run/stop_signals.h"
+#include "tools/dust/run/stop_signals.h"
 
 #define T 100000U
 

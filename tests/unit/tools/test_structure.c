@@ -1,4 +1,4 @@
-/* tools/changes/rows/structure: seeded damages to real databases, judged beside PRAGMA quick_check. */
+/* tools/dust/changes/rows/structure: seeded damages to real databases, judged beside PRAGMA quick_check. */
 #include <setjmp.h>
 #include <stdarg.h>
 #include <stddef.h>
@@ -10,7 +10,7 @@
 #include <stdlib.h>
 #include <string.h>
 
-#include "tools/changes/rows/structure.h"
+#include "tools/dust/changes/rows/structure.h"
 #include "vfs/util/bytes.h"
 
 #define DAMAGES 600 /* for each database */

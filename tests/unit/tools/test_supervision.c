@@ -6,7 +6,7 @@
 
 #include <cmocka.h>
 
-#include "tools/run/supervision.h"
+#include "tools/dust/run/supervision.h"
 
 #define STEP_MS 200U
 #define HOUR_MS 3600000U

@@ -1,6 +1,6 @@
 /* Who may take the lock after a change of the flags or of a disk. */
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/file_replication/store.h"
+#include "tools/dust/run/files/store.h"
 
 #define HOLDER (&machines[0])
 #define BOTH_STANDBYS 6U

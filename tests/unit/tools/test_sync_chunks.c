@@ -3,8 +3,8 @@
 #include <unistd.h>
 
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/file_replication/chunks.h"
-#include "tools/file_replication/store.h"
+#include "tools/dust/run/files/chunks.h"
+#include "tools/dust/run/files/store.h"
 
 #define HOLDER (&machines[0])
 #define STANDBY (&machines[1])

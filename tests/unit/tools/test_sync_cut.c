@@ -5,8 +5,8 @@
 #include <unistd.h>
 
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/database_file/names.h"
-#include "tools/file_replication/skipped.h"
+#include "tools/dust/run/database_file/names.h"
+#include "tools/dust/run/files/skipped.h"
 
 #define HOLDER (&machines[0])
 #define STANDBY (&machines[1])

@@ -1,6 +1,6 @@
 /* What a standby deletes, replaces, changes in place, sets aside and leaves. */
 #include "tests/unit/tools/sync_machine.h"
-#include "tools/file_replication/skipped.h"
+#include "tools/dust/run/files/skipped.h"
 
 #define HOLDER (&machines[0])
 #define STANDBY (&machines[1])

@@ -7,7 +7,7 @@
 #include <cmocka.h>
 #include <stdlib.h>
 
-#include "tools/common/times.h"
+#include "tools/dust/common/times.h"
 
 #define SECOND ((uint64_t)1000000)
 #define NOW (1769868309 * SECOND) /* 2026-01-31T14:05:09Z */

@@ -9,9 +9,9 @@
 #include <cmocka.h>
 
 #include "tests/unit/tools/fake_clock.h"
-#include "tools/archive/aws/http_client.h"
-#include "tools/changes/webhook/parts.h"
-#include "tools/changes/webhook/size_limit.h"
+#include "tools/dust/archive/aws/http_client.h"
+#include "tools/dust/changes/webhook/parts.h"
+#include "tools/dust/changes/webhook/size_limit.h"
 
 #define BEFORE_INDEX "{\"payload\":[{\"index\":"
 #define BEFORE_EVENTS BEFORE_INDEX "12,\"events\":["

@@ -1,9 +1,0 @@
-/* changes - the route of the change feed. */
-#ifndef DUST_TOOLS_HTTP_CHANGES_H
-#define DUST_TOOLS_HTTP_CHANGES_H
-
-#include "tools/http/core/request.h"
-
-void changes_get(struct http_request *r);
-
-#endif

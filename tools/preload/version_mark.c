@@ -1,3 +1,0 @@
-#include "tools/preload/version_mark.h"
-
-__attribute__((used)) static const char mark[] = VERSION_MARK;
