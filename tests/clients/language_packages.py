@@ -6,7 +6,7 @@ from pathlib import Path
 from cluster import LIB, PYTHON
 from manual import ROOT
 
-SOURCES = ROOT / "tools" / "packaging"
+SOURCES = ROOT / "tools/dev/packaging"
 
 
 class Packages:

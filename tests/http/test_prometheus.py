@@ -42,7 +42,7 @@ def buckets(found, prefix):
 
 
 def alert_rules():
-    with open(os.path.join(ROOT, "tools", "packaging", "deploy", "prometheus-alerts.yaml")) as file:
+    with open(os.path.join(ROOT, "tools/dev/packaging", "deploy", "prometheus-alerts.yaml")) as file:
         return file.read()
 
 

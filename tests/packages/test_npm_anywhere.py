@@ -12,7 +12,7 @@ from npm_support import add_better_sqlite3, each_driver, needs_npm, node_on, npm
 
 pytestmark = needs_npm
 
-BUILD = ROOT / "tools" / "packaging" / "node" / "build"
+BUILD = ROOT / "tools/dev/packaging" / "node" / "build"
 ENTRIES = """
 import { getLoadablePath, load } from 'sqlite-dust';
 const options = process.platform === 'linux' ? { plainOffLinux: true } : undefined;

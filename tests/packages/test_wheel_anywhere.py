@@ -111,7 +111,7 @@ def test_linux_with_the_wheel_without_binaries_fails(without_binaries, tmp_path)
 
 def test_a_wheel_for_another_processor(dist, tmp_path):
     stage = stage_for(ELF_RISCV, dist, tmp_path / "stage")
-    run(ROOT / "tools" / "packaging" / "python" / "build", stage, tmp_path / "dist")
+    run(ROOT / "tools/dev/packaging" / "python" / "build", stage, tmp_path / "dist")
     assert only(tmp_path / "dist", "*-any.whl").read_bytes() == only(dist, "*-any.whl").read_bytes()
     wheel = only(tmp_path / "dist", "*-manylinux_2_*_riscv64.whl")
     forced = wheel.rename(wheel.with_name(wheel.name.replace("riscv64", platform.machine())))

@@ -43,7 +43,7 @@ def test_missing_libraries_are_named(tmp_path):
 
 def test_source_distribution_can_be_configured(tmp_path):
     name = run(PYTHON, "-B", "-c", f"import dust_backend; print(dust_backend.build_sdist({str(tmp_path)!r}))",
-               cwd=ROOT / "tools" / "packaging" / "python").strip()
+               cwd=ROOT / "tools/dev/packaging" / "python").strip()
     with tarfile.open(tmp_path / name) as archive:
         archive.extractall(tmp_path)
     source = tmp_path / f"sqlite_dust-{VERSION}"

@@ -2,10 +2,10 @@
 fake_clock = declare_dependency(sources: files('fake_clock.c'), link_args: '-Wl,--wrap=clock_gettime')
 
 tools_unit = {
-  'block_set': {'sources': ['view/block_set.c']},
+  'block_set': {'sources': ['run/view/block_set.c']},
   'literal': {'sources': ['common/literal.c', 'common/utf8.c'], 'dependencies': [sqlite3, cc.find_library('m')]},
   'own_sqlite': {'sources': ['run/own_sqlite.c']},
-  'query_plan': {'sources': ['file_replication/query_plan.c'], 'dependencies': [sqlite3]},
+  'query_plan': {'sources': ['run/files/query_plan.c'], 'dependencies': [sqlite3]},
   'schema_objects': {
     'sources': ['changes/diff/objects.c'],
     'libraries': [dustchanges],
@@ -45,7 +45,7 @@ endforeach
 foreach name, needs : tools_unit
   tools_unit_sources = ['test_' + name + '.c']
   foreach source : needs.get('sources', [])
-    tools_unit_sources += '../../../tools' / source
+    tools_unit_sources += '../../../tools/dust' / source
   endforeach
   test(name,
     executable('test_' + name, tools_unit_sources,

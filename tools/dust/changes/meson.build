@@ -20,3 +20,8 @@ dustchanges = static_library('dustchanges',
 # The webhook is a part of the command, because only that can take a named lock.
 webhook_sources = files('webhook/batch.c', 'webhook/body.c', 'webhook/election.c', 'webhook/notices.c', 'webhook/parts.c',
   'webhook/size_limit.c', 'webhook/watch.c', 'webhook/webhook.c')
+
+# `dust changes`, `diff` and `undo`.
+changes_sources = files(
+  'changes.c', 'diff.c', 'undo.c', 'undo_choice.c', 'undo_marks.c',
+)

@@ -24,7 +24,7 @@ function build() {
   return status === 0;
 }
 
-process.chdir(path.join(__dirname, '..', '..', '..'));
+process.chdir(path.join(__dirname, '..', '..', '..', '..'));
 const isBuilt = build();
 fs.mkdirSync(`${OUT}/bin`, { recursive: true });
 for (const name of fs.globSync(['*.js', '*.d.ts'], { cwd: __dirname, exclude: ['prepare.js'] })) {

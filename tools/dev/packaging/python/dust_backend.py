@@ -38,7 +38,7 @@ def build_wheel(wheel_directory: str, config_settings: object = None, metadata_d
     env = {name: value for name, value in os.environ.items() if name not in ("PYTHONPATH", "PYTHONNOUSERSITE")}
     with tempfile.TemporaryDirectory(prefix="sqlite-dust-") as temporary:
         build, stage = Path(temporary) / "build", Path(temporary) / "stage"
-        script = ROOT / "tools" / "packaging" / "build-with-system-libraries"
+        script = ROOT / "tools/dev/packaging" / "build-with-system-libraries"
         status = subprocess.run(["sh", str(script), str(build), str(stage)], env=env).returncode
         if status != 0 and platform.machine() not in KNOWN_TO_BUILD:
             return wheel_file.write_without_binaries(Path(wheel_directory)).name

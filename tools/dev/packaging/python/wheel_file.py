@@ -9,7 +9,7 @@ import zipfile
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-ROOT = HERE.parents[2]
+ROOT = HERE.parents[3]
 VERSION = (ROOT / "VERSION").read_text().strip()
 NAME = f"sqlite_dust-{VERSION}"
 DIST_INFO = f"{NAME}.dist-info"

@@ -3,7 +3,7 @@
 # current packages, unpacked into a private folder, so a build for another architecture is the same as one for this machine.
 
 # shellcheck source=tools/dev/lib.sh
-. "$(dirname "${BASH_SOURCE[0]}")/../../dev/lib.sh"
+. "$(dirname "${BASH_SOURCE[0]}")/../../lib.sh"
 # shellcheck source=tools/dev/packaging/standalone/sources.sh
 . "$(dirname "${BASH_SOURCE[0]}")/sources.sh"
 
