@@ -18,7 +18,7 @@ from manual import ROOT, section, table_rows
 REFERENCE = (ROOT / "docs" / "reference.md").read_text()
 MORE_TABLES = (ROOT / "ext" / "sql" / "TABLES.md").read_text()
 DATA_DIRECTORY = (ROOT / "ext" / "member" / "README.md").read_text()
-COMMAND = ["tools/dust/common", "tools/dust/doctor/findings", "tools/dust/run/preload", "tools/dust/run", "tools/dust", "tools/dust/restore"]
+COMMAND = [f"tools/dust/{folder}" for folder in ("common", "cli", "doctor", "host", "member", "restore", "run")]
 
 # Runs in a child process, because a member stays up until its process exits.
 ASK_MEMBER = """
@@ -162,7 +162,8 @@ def test_environment_variables():
 
 
 def test_subcommands():
-    names = set(re.findall(r"^int run_(\w+)\(struct request", source("tools/dust", "tools/dust/restore"), re.MULTILINE))
+    names = set(re.findall(r"^int run_(\w+)\(struct request", source("tools/dust"), re.MULTILINE))
+    names.remove("doctor_with_units")  # `dust doctor`, as main() calls it
     assert_explained(names, "Subcommands", 18)
     for name in explained("Subcommands") - {"help"}:
         usage = subprocess.run([Path(LIB).parent / "dust", "help", name], env=child_env(), capture_output=True)

@@ -38,8 +38,8 @@ import time
 from pipe_lines import PipeLines
 
 ROOT = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-BUILT = [os.path.join(ROOT, folder, "libdust.so") for folder in ("build-assert", "build")]
-LIB = os.path.abspath(os.environ.get("DUST_LIB") or next(filter(os.path.exists, BUILT), BUILT[0]))
+BUILD = "build-assert" if os.path.exists(os.path.join(ROOT, "build-assert", "libdust.so")) else "build"
+LIB = os.path.abspath(os.environ.get("DUST_LIB", os.path.join(ROOT, BUILD, "libdust.so")))
 DUST = os.path.abspath(os.environ.get("DUST_COMMAND", os.path.join(os.path.dirname(LIB), "dust")))
 AUTOEXT = os.path.abspath(
     os.environ.get("DUST_AUTOEXT", os.path.join(os.path.dirname(LIB), "tests", "autoext")))

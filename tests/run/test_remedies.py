@@ -1032,7 +1032,8 @@ def misspelled_directory(site):
 # ---- the tests ----
 
 def test_every_finding_has_a_row_here_and_in_the_manual():
-    checks = set(re.findall(r'X\(CHECK_\w+, "(\w+)"\)', Path(ROOT, "tools/dust/doctor/findings/finding_list.h").read_text()))
+    listed = Path(ROOT, "tools/dust/doctor/findings/finding_list.h").read_text()
+    checks = set(re.findall(r'X\(CHECK_\w+, "(\w+)"\)', listed))
     manual = Path(ROOT, "docs/doctor.md").read_text().partition("| Check | Level |")[2].partition("\n\n")[0]
     assert checks == {check for check, _, _ in TABLE.values()} | WITH_SYSTEMD | WITH_NAMESPACES
     assert checks == set(re.findall(r"\w+", " ".join(re.findall(r"^\| (`.*?) \|", manual, re.MULTILINE))))

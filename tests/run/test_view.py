@@ -1,4 +1,4 @@
-"""A program with its own SQLite reads and writes a member through `dust run --builtin-sqlite` (tools/dust/run/view/view.h)."""
+"""A program with its own SQLite reads and writes a member through `dust run --builtin-sqlite`, in the view."""
 import os
 import time
 

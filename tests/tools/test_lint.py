@@ -108,7 +108,8 @@ def test_the_same_files_fail_once_they_are_not_exempt(tree):
     ("tools/new", "#!/usr/bin/env python3\n" + MISTYPED_PYTHON, "mypy", "[return-value]"),
     ("tools/new", UNQUOTED_SHELL, "shellcheck", "SC2086"),
     ("tools/new.sh", "# shellcheck shell=sh\nls $1\n", "shellcheck", "SC2086"),
-    ("tools/dust/http/console/new.js", "document.body.innerHTML = location.hash;\n", "eslint", "no-restricted-properties"),
+    ("tools/dust/http/console/new.js", "document.body.innerHTML = location.hash;\n", "eslint",
+     "no-restricted-properties"),
 ], ids=["format", "tidy-header", "tidy-analyzer", "header-alone", "flake8", "columns", "type-error", "untyped",
         "python-shebang", "shell-shebang", "shell-suffix", "javascript"])
 def test_a_finding_in_a_new_untracked_file_fails(tree, name, text, step, finding):
@@ -185,12 +186,6 @@ def test_the_tools_have_an_order_too(tree):
     tree.write("tools/dust/high.h", "int command(void);\n")
     tree.write("tools/dust/archive/core/low.h", '#include "tools/dust/high.h"\n')
     assert "tools/dust/ is above tools/dust/archive/core/" in tree.lint(failed=["includes"])
-
-
-def test_a_file_that_is_listed_beside_a_folder_has_its_place(tree):
-    tree.write("tools/dust/run/high.h", "int command(void);\n")
-    tree.write("tools/dust/run/preload/preload.c", '#include "tools/dust/run/high.h"\n')
-    assert "tools/dust/run/ is above tools/dust/run/preload/" in tree.lint(failed=["includes"])
 
 
 def test_a_large_cycle_of_calls_in_the_tools_fails(tree):

@@ -114,7 +114,8 @@ def test_an_old_gcc_is_refused_unless_another_can_be_fetched(system):
 
 
 @pytest.mark.parametrize("compiler, before", [
-    ("echo 16.2.0", ""), ("echo clang version 14.0.6", ""), ("echo 12.2.0", ". tools/dev/packaging/standalone/target.sh")])
+    ("echo 16.2.0", ""), ("echo clang version 14.0.6", ""),
+    ("echo 12.2.0", ". tools/dev/packaging/standalone/target.sh")])
 def test_a_new_gcc_clang_and_the_packages_need_no_other_compiler(system, compiler, before):
     system.offer({**SUITABLE, "gcc": "4:12.2.0-3"})
     system.program("cc", compiler)

@@ -8,12 +8,8 @@ LIST = "tools/dev/lint/folders.txt"
 
 class Folders:
     def __init__(self, tree: Tree) -> None:
-        lines = (line.partition("#")[0].split() for line in (tree.root / LIST).read_text().splitlines())
-        self.order: list[str] = []
-        self._assigned: dict[str, str] = {}
-        for folder, *files in filter(None, lines):
-            self.order.append(folder.rstrip("/"))
-            self._assigned |= dict.fromkeys(files, self.order[-1])
+        lines = (line.partition("#")[0].strip() for line in (tree.root / LIST).read_text().splitlines())
+        self.order = [line.rstrip("/") for line in lines if line]
         self._tops = {folder.split("/")[0] for folder in self.order}
 
     def governs(self, path: str) -> bool:
@@ -21,7 +17,7 @@ class Folders:
         return path.split("/")[0] in self._tops
 
     def folder_of(self, path: str) -> str:
-        return self._assigned.get(path, os.path.dirname(path))
+        return os.path.dirname(path)
 
     def rank(self, path: str) -> int | None:
         """The position of the file's folder, lowest first. None if the folder is not listed."""

@@ -6,11 +6,11 @@
 
 #include "tools/dust/archive/upload/source.h"
 #include "tools/dust/changes/feed/filter_check.h"
+#include "tools/dust/changes/subcommands.h"
 #include "tools/dust/cli/archive_library.h"
 #include "tools/dust/common/complain.h"
 #include "tools/dust/common/first_database.h"
 #include "tools/dust/common/member_path.h"
-#include "tools/dust/member/subcommands.h"
 #include "vfs/util/clock.h"
 
 #define NO_FEED_MS 3000u /* for a feed that does not run, unless --timeout is given */

@@ -6,10 +6,10 @@
 #include "tools/dust/changes/diff/listing.h"
 #include "tools/dust/changes/diff/script.h"
 #include "tools/dust/changes/format/change_json.h"
+#include "tools/dust/changes/subcommands.h"
 #include "tools/dust/cli/archive_library.h"
 #include "tools/dust/common/complain.h"
 #include "tools/dust/common/text.h"
-#include "tools/dust/restore/subcommands.h"
 #include "tools/dust/restore/versions.h"
 
 struct diff {

@@ -16,6 +16,7 @@
  *     undone, and the output names them. */
 #include <inttypes.h>
 
+#include "tools/dust/changes/subcommands.h"
 #include "tools/dust/changes/undo/undo.h"
 #include "tools/dust/changes/undo_choice.h"
 #include "tools/dust/changes/undo_marks.h"
@@ -24,7 +25,6 @@
 #include "tools/dust/common/any_schema.h"
 #include "tools/dust/common/complain.h"
 #include "tools/dust/common/text.h"
-#include "tools/dust/restore/subcommands.h"
 
 #define SUBJECT_SIZE 64
 

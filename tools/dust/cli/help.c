@@ -7,7 +7,6 @@
 #include "tools/dust/cli/completion.h"
 #include "tools/dust/cli/flag_table.h"
 #include "tools/dust/common/complain.h"
-#include "tools/dust/member/subcommands.h"
 #include "vfs/util/text_match.h"
 
 #define NAME_COLUMNS 22

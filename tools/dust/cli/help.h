@@ -9,4 +9,7 @@
 void help_all(FILE *out);
 void help_one(const struct command *c, FILE *out);
 
+/* `dust completion`. Returns an exit code. */
+int run_completion(struct request *r);
+
 #endif

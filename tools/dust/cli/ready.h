@@ -27,4 +27,9 @@ bool ready_was_removed(const char *path);
 /* The value of this name among the rows of dust_status; a NULL cell if there is none. */
 const struct cell *status_value(const struct rows *status, const char *name);
 
+struct request;
+
+/* `dust ready`. Returns an exit code. */
+int run_ready(struct request *r);
+
 #endif

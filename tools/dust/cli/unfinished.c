@@ -9,11 +9,11 @@
 #include <unistd.h>
 
 #include "ext/util/folder.h"
+#include "tools/dust/cli/companion.h"
 #include "tools/dust/cli/destination.h"
 #include "tools/dust/cli/temporary.h"
 #include "tools/dust/common/complain.h"
 #include "tools/dust/common/text.h"
-#include "tools/dust/restore/saved_files.h"
 #include "vfs/paths/partial.h"
 #include "vfs/util/file_tests.h"
 
@@ -82,8 +82,8 @@ static int publish(void)
     char from[RESTORED_PATH_SIZE], to[RESTORED_PATH_SIZE];
     struct err e;
 
-    if (file_exists(saved_files_companion(staged.partial.result, from))) {
-        if (saved_files_create_companion(destination, to) != EXIT_OK) {
+    if (file_exists(companion_of(staged.partial.result, from))) {
+        if (companion_create(destination, to) != EXIT_OK) {
             return EXIT_FAILED;
         }
         if (rename(from, to) != 0) {

@@ -10,7 +10,7 @@
 #include "tools/dust/common/member_path.h"
 #include "tools/dust/doctor/examination.h"
 #include "tools/dust/doctor/findings/protection.h"
-#include "tools/dust/member/subcommands.h"
+#include "tools/dust/doctor/subcommands.h"
 #include "tools/dust/restore/saved_files.h"
 #include "tools/dust/run/database_file/names.h"
 

@@ -31,7 +31,7 @@
 #include "tools/dust/common/member_path.h"
 #include "tools/dust/host/archive_history.h"
 #include "tools/dust/host/cluster_keys.h"
-#include "tools/dust/member/subcommands.h"
+#include "tools/dust/host/subcommands.h"
 #include "tools/dust/restore/known_archives.h"
 #include "tools/dust/restore/restore_if_empty.h"
 #include "tools/dust/restore/restored.h"

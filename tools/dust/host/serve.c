@@ -20,7 +20,7 @@
 #include "tools/dust/host/http.h"
 #include "tools/dust/host/own_start.h"
 #include "tools/dust/cli/stop.h"
-#include "tools/dust/member/subcommands.h"
+#include "tools/dust/host/subcommands.h"
 #include "tools/dust/host/service_manager.h"
 
 #define LOOK_S 1

@@ -128,7 +128,7 @@ static bool is_one_with_files(const struct restored *restored)
 static int place_with_companion(const struct restored *restored, const char *path)
 {
     char companion[RESTORED_PATH_SIZE];
-    int rv = saved_files_create_companion(path, companion);
+    int rv = companion_create(path, companion);
     struct err e;
 
     if (rv == EXIT_OK && restored_to_companion(restored, work, companion, &e) != DUST_OK) {

@@ -342,7 +342,7 @@ static int copy_with_files(const struct request *r, char **cells, int n, const c
     }
     rv = hold_rows(r, cells, 1, n, &point);
     if (rv == EXIT_OK) {
-        rv = saved_files_create_companion(dest, companion);
+        rv = companion_create(dest, companion);
     }
 
     /* Go backwards, so that `copy` is the database's afterwards. It gets its name last, when all else is complete. */

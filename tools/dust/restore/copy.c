@@ -114,7 +114,7 @@ static int copy_part(const char *store, void *ctx)
     if (c->recovers && strcmp(first_database(store, first), first_database(r->args[0], source)) != 0) {
         return EXIT_OK; /* it is another member's */
     }
-    if (c->companion[0] == '\0' && saved_files_create_companion(r->args[1], c->companion) != EXIT_OK) {
+    if (c->companion[0] == '\0' && companion_create(r->args[1], c->companion) != EXIT_OK) {
         return EXIT_FAILED;
     }
     snprintf(to, sizeof to, "%s/%s", c->companion, patterns_file_name(store));
@@ -176,7 +176,7 @@ static int restore_from_file(const struct request *r, const char *real, int *fil
         rv = has_marks(args[0], false) && !is_member(args[0]) ? recovered(args[0], args[1], false, false) : copied(r, args[0], args[1]);
     }
     if (rv == EXIT_OK) {
-        *files_status = copy_files(&staged, saved_files_companion(args[0], companion), false);
+        *files_status = copy_files(&staged, companion_of(args[0], companion), false);
     }
 
     /* A database without its files would pass for restored, and block the next try. */
@@ -190,7 +190,7 @@ static int restore_from_file(const struct request *r, const char *real, int *fil
     rv = unfinished_publish(rv);
     if (rv == EXIT_OK) {
         saved_owners_give_one(real);
-        ownership_give(real, saved_files_companion(real, companion));
+        ownership_give(real, companion_of(real, companion));
     }
     return rv;
 }
@@ -200,7 +200,7 @@ static int begin_cluster(struct request *r, const char *path, const char *first,
 {
     char real[REAL_PATH_SIZE];
     char companion[RESTORED_PATH_SIZE];
-    bool has_files = access(saved_files_companion(first, companion), F_OK) == 0;
+    bool has_files = access(companion_of(first, companion), F_OK) == 0;
     sqlite3 *db;
     int rv;
 

@@ -276,7 +276,7 @@ static int open_result(int *fd)
         return complain(EXIT_FAILED, "a stream takes one database or file, but this restore gives a directory. Choose "
                                      "one with --database or --file, or name a destination");
     }
-    if (file_exists(saved_files_companion(output.path, companion))) {
+    if (file_exists(companion_of(output.path, companion))) {
         log_warning("this copy lacks the files of --files. Name a destination to get them too");
     }
     *fd = open(output.path, O_RDONLY | O_NOFOLLOW | O_CLOEXEC);

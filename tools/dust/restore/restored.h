@@ -4,9 +4,8 @@
 #define DUST_TOOLS_DUST_RESTORED_H
 
 #include "tools/dust/archive/core/module.h"
+#include "tools/dust/cli/companion.h"
 #include "vfs/format/lineage.h"
-
-#define RESTORED_PATH_SIZE (PATH_MAX + DATABASE_NAME_MAX + 64)
 
 /* Deletes the databases that an interrupted `dust restore` to this path has put into its directory (placed_files.h). */
 void restored_take_back(const char *path);

@@ -18,20 +18,11 @@
 #include "vfs/paths/sync_names.h"
 #include "vfs/util/tree.h"
 
-/* --files leaves such a name out (tools/dust/run/files/paths.c). */
-#define COMPANION_SUFFIX DATA_SUFFIX ".files"
-
 struct store_search {
     int (*visit)(const char *store, void *ctx);
     void *ctx;
     int result;
 };
-
-const char *saved_files_companion(const char *database, char out[RESTORED_PATH_SIZE])
-{
-    snprintf(out, RESTORED_PATH_SIZE, "%s" COMPANION_SUFFIX, database);
-    return out;
-}
 
 static enum tree_step visit_if_store(void *ctx, const char *path, enum tree_kind kind)
 {
@@ -59,28 +50,6 @@ static int move(const char *from, const char *to)
     if (rename(from, to) != 0) {
         return complain(EXIT_FAILED, "cannot rename %s to %s: %s", from, to, strerror(errno));
     }
-    return EXIT_OK;
-}
-
-/* Creates the directory for the files beside a database, after renaming an earlier one out of the way. */
-int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SIZE])
-{
-    char earlier[RESTORED_PATH_SIZE + 16];
-    unsigned n = 0;
-
-    if (access(saved_files_companion(database, out), F_OK) == 0) {
-        do {
-            snprintf(earlier, sizeof earlier, "%s.%u", out, ++n);
-        } while (access(earlier, F_OK) == 0);
-        if (move(out, earlier) != EXIT_OK) {
-            return EXIT_FAILED;
-        }
-        log_warning("the earlier %s is kept as %s. Delete it if it is not needed", out, earlier);
-    }
-    if (mkdir(out, S_IRWXU) != 0) {
-        return complain(EXIT_FAILED, "cannot create %s: %s", out, strerror(errno));
-    }
-    ownership_give(database, out);
     return EXIT_OK;
 }
 
@@ -149,5 +118,5 @@ int saved_files_take_stores(const char *first)
     char companion[RESTORED_PATH_SIZE], dir[PATH_SIZE];
 
     names_directory_of(first, dir);
-    return saved_files_visit_stores(saved_files_companion(first, companion), 1, take_store, dir);
+    return saved_files_visit_stores(companion_of(first, companion), 1, take_store, dir);
 }

@@ -7,15 +7,10 @@
 
 #include "tools/dust/restore/restored.h"
 
-const char *saved_files_companion(const char *database, char out[RESTORED_PATH_SIZE]);
-
 /* Visits the stores in a directory, until a result is not 0. Returns that. */
 int saved_files_visit_stores(const char *dir, unsigned depth, int (*visit)(const char *store, void *ctx), void *ctx);
 
 /* These return exit codes. */
-
-/* Creates the companion of a new database. An earlier one gets a number. */
-int saved_files_create_companion(const char *database, char out[RESTORED_PATH_SIZE]);
 
 /* Writes out the files of all stores below a new directory. */
 int saved_files_export(const char *dir);

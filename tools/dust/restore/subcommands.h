@@ -1,4 +1,4 @@
-/* subcommands - those of this folder and of tools/dust/restore/copy.c, which main() calls. Each returns an exit code. */
+/* subcommands - those that back up, restore and recover, which main() calls. Each returns an exit code. */
 #ifndef DUST_TOOLS_BACKUP_SUBCOMMANDS_H
 #define DUST_TOOLS_BACKUP_SUBCOMMANDS_H
 
@@ -9,8 +9,6 @@
 int run_backup(struct request *r);
 int run_restore(struct request *r);
 int run_history(struct request *r);
-int run_diff(struct request *r);
-int run_undo(struct request *r);
 int run_verify(struct request *r);
 int run_recover(struct request *r);
 

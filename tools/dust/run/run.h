@@ -6,4 +6,7 @@
 /* `dust run`. Returns an exit code, unless the process becomes the program. */
 int run_run(struct request *r);
 
+/* `dust exec`. Returns an exit code. */
+int run_exec(struct request *r);
+
 #endif

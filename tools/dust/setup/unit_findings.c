@@ -8,7 +8,7 @@
 #include "tools/dust/doctor/alert/target.h"
 #include "tools/dust/doctor/alert/watch.h"
 #include "tools/dust/doctor/findings/finding_list.h"
-#include "tools/dust/member/subcommands.h"
+#include "tools/dust/doctor/subcommands.h"
 #include "tools/dust/setup/dialog.h"
 #include "tools/dust/setup/subcommands.h"
 #include "tools/dust/setup/unit_commands.h"

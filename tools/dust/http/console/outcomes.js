@@ -1,5 +1,5 @@
-// What has become of each statement of a script, by the server's answer (tools/dust/http/data/writer.h). A result says only
-// how a statement ran, and not whether its transaction was rolled back later.
+// What has become of each statement of a script, by the server's answer (tools/dust/http/data/writer.h).
+// A result says only how a statement ran, and not whether its transaction was rolled back later.
 import {isQuery, transactionControl} from './sql.js';
 
 /**
