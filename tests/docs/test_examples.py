@@ -205,7 +205,7 @@ def test_every_loop_that_waits_has_a_time_limit(page):
 
 def test_build_instructions_name_real_packages_and_options():
     """They need root and the network, so they are not run."""
-    build = "".join(block.text for block in blocks((ROOT / "tools/dev/packaging/README.md").read_text())
+    build = "".join(block.text for block in blocks((ROOT / "docs" / "install.md").read_text())
                     if block.heading == "Building by hand")
     packages = re.search(r"apt-get install (.*)", build.replace("\\\n", ""))[1].split()
     installed_by_tools = re.findall(r"[\w.+-]+", (ROOT / "tools/dev/lib.sh").read_text())

@@ -1,4 +1,4 @@
-"""Checks that the manual's links, anchors and source paths lead somewhere, and that it stays short."""
+"""Checks that the manual's links, anchors and source paths lead somewhere, and that it stands alone."""
 import re
 import subprocess
 
@@ -6,9 +6,9 @@ import pytest
 
 from manual import PAGES, README, ROOT, broken_links, faults_of_installed_manual, links, prose
 
-# The manual links to these for the design of each part, and they link back.
+# These are for maintainers. They may link to the manual, which does not link back.
 FOLDER_PAGES = sorted(path for top in ("vfs", "raft", "ext", "tools", "tests") for path in (ROOT / top).rglob("*.md"))
-# These hold what the manual leaves to the source folders.
+# These cite source files by their full paths.
 DETAILS = [page for page in FOLDER_PAGES if page.name not in ("README.md", "KNOWN-DEFECTS.md")]
 
 
@@ -43,5 +43,15 @@ def test_readme_links_to_every_page():
     assert set(PAGES) - {README} - {path for path, _ in links(README)} == set()
 
 
-def test_readme_has_fewer_than_1000_words():
-    assert len(README.read_text().split()) < 1000
+@pytest.mark.parametrize("page", sorted((ROOT / "docs").glob("*.md")), ids=lambda page: page.name)
+def test_the_manual_links_to_no_page_for_maintainers(page):
+    """What a user needs is in docs/. A link may still lead to a file that a user copies."""
+    for_users = {README, ROOT / "CHANGELOG.md", ROOT / "SECURITY.md"}
+    outside = {path for path, _ in links(page) if path.parent != ROOT / "docs"}
+    assert sorted(path for path in outside - for_users if path.suffix == ".md" or path.is_dir()) == []
+
+
+@pytest.mark.parametrize("name", ["README.md", "CHANGELOG.md", "SECURITY.md"])
+def test_the_top_pages_lead_users_to_no_source_folder(name):
+    assert broken_links(ROOT / name) == []
+    assert [path for path, _ in links(ROOT / name) if path in FOLDER_PAGES] == []

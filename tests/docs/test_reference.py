@@ -16,7 +16,7 @@ from cluster import LIB, PYTHON, SLOW, Box, child_env
 from manual import ROOT, section, table_rows
 
 REFERENCE = (ROOT / "docs" / "reference.md").read_text()
-MORE_TABLES = (ROOT / "ext" / "sql" / "TABLES.md").read_text()
+MORE_TABLES = (ROOT / "docs" / "monitoring-tables.md").read_text()
 DATA_DIRECTORY = (ROOT / "ext" / "member" / "README.md").read_text()
 COMMAND = [f"tools/dust/{folder}" for folder in ("common", "cli", "doctor", "host", "member", "restore", "run")]
 
