@@ -26,8 +26,8 @@ def test_lintian_finds_no_error(deb):
 def test_depends_on_glibc_sqlite_and_the_libraries_of_optional_parts_only(deb):
     depends = run("dpkg-deb", "--field", deb, "Depends")
     assert [entry.split()[0].removesuffix("t64") for entry in depends.split(",")] == [
-        "libc6", "libcurl4", "libgnutls30", "libjson-c5", "libmicrohttpd12", "libsqlite3-0", "libzstd1", "zlib1g",
-        "libseccomp2"]
+        "libc6", "libcurl4", "libgnutls30", "libjson-c5", "libmicrohttpd12", "libnettle8", "libsqlite3-0", "libzstd1",
+        "zlib1g", "libseccomp2"]
 
 
 def test_version_is_in_the_package_and_the_man_page(deb, root):

@@ -8,8 +8,8 @@ import pytest
 
 from cluster import ROOT
 
-HEADERS = {"http": r"microhttpd|gnutls/|json-c/|zlib\.h", "archive": r"curl/|zstd"}
-LIBRARIES = {"http": r"lib(microhttpd|gnutls|json-c|z)\.", "archive": r"lib(curl|zstd)\."}
+HEADERS = {"http": r"microhttpd|gnutls/|json-c/|zlib\.h", "archive": r"curl/|zstd|nettle/"}
+LIBRARIES = {"http": r"lib(microhttpd|gnutls|json-c|z)\.", "archive": r"lib(curl|zstd|nettle)\."}
 
 
 def system_headers(sources):

@@ -6,7 +6,7 @@ dust_is_package=false
 dust_packages="gcc libc6-dev pkg-config meson ninja-build libsqlite3-dev sqlite3 libraft-dev libuv1-dev
     libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcmocka-dev
     libmnl-dev
-    libcurl4-openssl-dev libzstd-dev python3"
+    libcurl4-openssl-dev libzstd-dev nettle-dev python3"
 
 dust_say() {
     printf '%s\n' "$*"
@@ -131,7 +131,7 @@ dust_require() {
 A .pc file comes with the development package of its library. On Fedora, run:
     sudo dnf install gcc pkgconf-pkg-config meson ninja-build sqlite sqlite-devel 'pkgconfig(raft)' libuv-devel \\
         nanomsg-devel libseccomp-devel libsodium-devel xxhash-devel libmicrohttpd-devel json-c-devel zlib-devel libcmocka-devel \\
-        libcurl-devel libzstd-devel libmnl-devel python3 python3-pytest
+        libcurl-devel libzstd-devel nettle-devel libmnl-devel python3 python3-pytest
 On other systems, install the equivalents of these Debian packages:
     $dust_packages${*:+ $*}"
     fi

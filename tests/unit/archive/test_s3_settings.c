@@ -13,7 +13,6 @@
 #include <unistd.h>
 
 #include "tools/dust/archive/target/s3_settings.h"
-#include "tools/dust/archive/util/md5.h"
 
 #define EU "[default]\nregion = eu-west-3\n"
 #define SERVICES                                                                                                       \
@@ -135,27 +134,11 @@ static void only_loopback_is_taken_for_it(void **state)
     assert_false(aws_endpoint_parse(&p, "http://127.0.0.1:80@example/"));
 }
 
-/* The expected value is from Python's hashlib. */
-static void md5_is_right_for_every_length_of_the_last_block(void **state)
-{
-    uint8_t data[200], digests[sizeof data][MD5_SIZE], all[MD5_SIZE];
-    char hex[2 * MD5_SIZE + 1];
-
-    (void)state;
-    for (size_t i = 0; i < sizeof data; i++) {
-        data[i] = (uint8_t)(255 - i);
-        md5_digest(data, i, digests[i]);
-    }
-    md5_digest((const uint8_t *)digests, sizeof digests, all);
-    assert_string_equal(sodium_bin2hex(hex, sizeof hex, all, sizeof all), "4b96ad774ea3d638557f08281771fe85");
-}
-
 int main(void)
 {
     const struct CMUnitTest tests[] = {
         cmocka_unit_test(the_settings_choose_the_server),
         cmocka_unit_test(only_loopback_is_taken_for_it),
-        cmocka_unit_test(md5_is_right_for_every_length_of_the_last_block),
     };
 
     return cmocka_run_group_tests(tests, NULL, NULL);

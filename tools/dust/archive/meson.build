@@ -1,10 +1,14 @@
-# Continuous backup: `dust archive`, `history`, `verify`, and `restore` from a URL. Without libcurl and zstd, the rest of
+# Continuous backup: `dust archive`, `history`, `verify`, and `restore` from a URL. Without its libraries, the rest of
 # dust is built all the same.
 archive_dependencies = [
   dependency('libcurl', version: '>=7.76', required: get_option('archive'), static: static),
   dependency('libzstd', required: get_option('archive'), static: static),
+  dependency('nettle', required: get_option('archive'), static: static),
 ]
-archive_found = archive_dependencies[0].found() and archive_dependencies[1].found()
+archive_found = true
+foreach library : archive_dependencies
+  archive_found = archive_found and library.found()
+endforeach
 
 # The parts that follow a member's log. They need neither library, and the change feed uses them too.
 dustlog = static_library('dustlog',
@@ -17,7 +21,7 @@ dustlog = static_library('dustlog',
 )
 
 archive_sources = files(
-  'util/match.c', 'util/md5.c', 'util/new_file.c',
+  'util/match.c', 'util/new_file.c',
   'aws/authorities.c',
   'aws/aws_config.c', 'aws/aws_endpoint.c', 'aws/aws_signature.c', 'aws/credential_cache.c', 'aws/credential_chain.c',
   'aws/credential_process.c', 'aws/credential_reply.c', 'aws/credential_services.c', 'aws/exchange.c', 'aws/http_client.c',

@@ -18,12 +18,13 @@ _Static_assert(offsetof(struct archive_module, version) == 0, "module_load reads
 static const struct module_file library = {
     .name = ARCHIVE_MODULE_FILE,
     .symbol = ARCHIVE_MODULE_SYMBOL,
-    .not_built = "this dust was built without support for archives, " ARCHIVE_MODULE_FILE
-                 ". Install the development files of libcurl and zstd, and build it again. On Debian or Ubuntu: sudo "
-                 "apt-get install libcurl4-openssl-dev libzstd-dev",
-    .needs = "archives need libcurl and zstd",
+    .not_built =
+        "this dust was built without support for archives, " ARCHIVE_MODULE_FILE
+        ". Install the development files of libcurl, zstd and Nettle, and build it again. On Debian or Ubuntu: sudo "
+        "apt-get install libcurl4-openssl-dev libzstd-dev nettle-dev",
+    .needs = "archives need libcurl, zstd and Nettle",
     .remedy = "On Debian or Ubuntu, run: sudo apt-get install libcurl4 libzstd1 ca-certificates. On Fedora: sudo dnf "
-              "install libcurl libzstd",
+              "install libcurl libzstd nettle",
 };
 
 int archive_library_load(const char *const *urls, unsigned n_urls, const struct archive_module **out)

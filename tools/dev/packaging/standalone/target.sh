@@ -9,7 +9,7 @@
 
 dust_is_package=true # made with Debian's compilers, whatever their version
 target_packages=(libc6-dev libsqlite3-dev libraft-dev libuv1-dev libnanomsg-dev libseccomp-dev libsodium-dev libxxhash-dev
-    libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcurl4-openssl-dev libzstd-dev libmnl-dev)
+    libmicrohttpd-dev libgnutls28-dev libjson-c-dev zlib1g-dev libcurl4-openssl-dev libzstd-dev nettle-dev libmnl-dev)
 
 # target_select MACHINE: set the names of a machine, given as `uname -m` prints it.
 target_select() {

@@ -18,7 +18,6 @@ make_gnutls() {
     cp "$source/lib/.libs/libgnutls.a" "$target_libdir"/lib{hogweed,nettle,gmp,tasn1}.a "$out/"
     describe "$out" gnutls "$(source_version "$source")" "" "$(echo "$out"/lib{gnutls,hogweed,nettle,gmp,tasn1}.a)"
     record_package "$out" libgnutls28-dev gnutls
-    record_package "$out" nettle-dev nettle
     record_package "$out" libgmp-dev gmp
     record_package "$out" libtasn1-6-dev libtasn1
 }
@@ -45,6 +44,7 @@ take_archives() {
     take_archive "$1" libjson-c-dev json-c libjson-c.a json-c
     take_archive "$1" zlib1g-dev zlib libz.a zlib
     take_archive "$1" libzstd-dev libzstd libzstd.a zstd
+    take_archive "$1" nettle-dev nettle libnettle.a nettle
 }
 
 # make_static_libraries OUT: all that the static command needs.

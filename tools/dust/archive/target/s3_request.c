@@ -1,9 +1,9 @@
 #include "tools/dust/archive/target/s3_request.h"
 
+#include <nettle/md5.h>
+#include <nettle/version.h>
 #include <sodium.h>
 #include <string.h>
-
-#include "tools/dust/archive/util/md5.h"
 
 #define STATUS_CONFLICT 409
 #define STATUS_INSUFFICIENT_STORAGE 507
@@ -77,15 +77,22 @@ static int send_once(struct s3_client *c, struct s3_request *r, struct err *e)
         .limit = r->limit,
         .cancelled = c->target.cancelled,
         .remedy = "Check that the server is up, and that AWS_ENDPOINT_URL names it"};
-    char checksum[sodium_base64_ENCODED_LEN(MD5_SIZE, sodium_base64_VARIANT_ORIGINAL)];
+    char checksum[sodium_base64_ENCODED_LEN(MD5_DIGEST_SIZE, sodium_base64_VARIANT_ORIGINAL)];
     struct buffer path = {.data = NULL};
     int rv;
 
     /* Object Lock needs a checksum. This is the one that all servers know; some refuse x-amz-checksum- headers. */
     if (r->body != NULL) {
-        uint8_t digest[MD5_SIZE];
+        uint8_t digest[MD5_DIGEST_SIZE];
+        struct md5_ctx md5;
 
-        md5_digest(r->body->data, r->body->len, digest);
+        md5_init(&md5);
+        md5_update(&md5, r->body->len, r->body->data);
+#if NETTLE_VERSION_MAJOR >= 4
+        md5_digest(&md5, digest);
+#else
+        md5_digest(&md5, sizeof digest, digest);
+#endif
         sodium_bin2base64(checksum, sizeof checksum, digest, sizeof digest, sodium_base64_VARIANT_ORIGINAL);
         exchange_add_header(&x, "content-md5", checksum);
     }
