@@ -317,9 +317,16 @@ def test_what_is_not_in_use(box):
         idle = [f for f in raftlog.files(raft_of(b)) if f not in {batch.name for batch in log}]
         return log, void, idle
 
-    log, void, idle = parts()
-    assert void and idle, (log, void, idle)
-    assert log[0].first > 3, log  # it does not reach back to its beginning
+    # A file has void batches once it is used again, which depends on when the checkpoints came.
+    for _ in range(20):
+        log, void, idle = parts()
+        if void and log[0].first > 3:  # the log does not reach back to its beginning
+            break
+        b.restart()
+        fill(a, 8)
+        box.settle(a, b, c)
+        b.kill9()
+    assert void and log[0].first > 3, (log, void)
     for batch in void:
         for at in places(batch):
             flip(batch.path, at)
@@ -333,8 +340,10 @@ def test_what_is_not_in_use(box):
         f.write(os.urandom(raftlog.LOG_FILE - log[-1].end))
     opened(b, "ahead of the log")
     for how in ("garbage", "half", "longer", "empty", "zeros", "gone"):
+        # The member may have been killed before it had made a file for later use.
+        with open(file_of(b, "log-%d" % (int(raftlog.files(raft_of(b))[-1][4:]) + 1)), "wb") as f:
+            f.truncate(raftlog.LOG_FILE)
         _, _, idle = parts()
-        assert idle
         for name in idle:
             damage(file_of(b, name), how)
         opened(b, "idle files: %s" % how)
