@@ -20,7 +20,7 @@ SUITES_OF_CHANGE = {
     ("vfs/", "raft/", "ext/"): [*PROGRAM_SUITES, "cluster", "attach", "nth", "faults", "guest", "clients"],
     ("tools/dust/http/",): ["unit", "fuzz", "http", "clients"],
     ("tools/dust/archive/", "tools/dust/changes/"): ["unit", "fuzz", "archive", "changes"],
-    ("tools/dust/run/", "tools/dust/doctor/findings/", "tools/dust/setup/"): ["unit", "fuzz", "run", "faults"],
+    ("tools/dust/run/", "tools/dust/doctor/", "tools/dust/setup/"): ["unit", "fuzz", "run", "faults"],
     ("tools/dev/", "docs/", "README.md", "CHANGELOG.md"): ["docs", "clients", "deploy", "tools"],
     ("",): SUITES}
 
