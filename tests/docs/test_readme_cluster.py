@@ -1,4 +1,4 @@
-"""The README's snippets for the shell, C and Python, each in a terminal of its own. Only the ports are changed."""
+"""The README's snippets for the shell, Python and C, each in a terminal of its own. Only the ports are changed."""
 import contextlib
 import re
 from pathlib import Path
@@ -9,7 +9,7 @@ from cluster import LIB, address
 from manual import README, ROOT, blocks, section, table_rows
 from pseudo_terminal import Terminal
 
-LANGUAGES = ["shell", "C", "Python"]
+LANGUAGES = ["shell", "Python", "C"]
 
 
 class Snippets:
