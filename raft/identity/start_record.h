@@ -16,7 +16,7 @@
 #define START_RECORD_BYTES 16384U
 #define START_RECORDS_BYTES 32768U /* of one member */
 
-/* In the order of the format. They are columns of dust_starts, which ext/sql/TABLES.md explains. Those from
+/* In the order of the format. They are columns of dust_starts, which docs/monitoring-tables.md explains. Those from
  * `selection` to `program` are the parts of the command line: words for a shell, with a space before each. */
 #define START_FIELD_LIST(X)                                                                                            \
     X(START_KIND, kind)                                                                                                \

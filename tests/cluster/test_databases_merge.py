@@ -1,4 +1,4 @@
-"""Two clusters of the same programs are merged into one, by the steps in tools/dust/run/database_file/BEHAVIOR.md."""
+"""Two clusters of the same programs are merged into one, by the steps in docs/files.md."""
 import os
 
 from cluster import address

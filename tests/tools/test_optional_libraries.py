@@ -1,4 +1,4 @@
-"""The build needs nothing of the libraries that tools/dev/packaging/README.md calls optional, though they are here."""
+"""The build needs nothing of the libraries that docs/install.md calls optional, though they are here."""
 import json
 import re
 import subprocess

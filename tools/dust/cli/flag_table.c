@@ -159,8 +159,8 @@ static const struct flag own_flags[] = {
         .bare_ms = 1, .unset = "60s", .help = "wait for the application to start or to stop"},
     {"--data", "DIR", "run", COMMAND(TEXT, data), .variable = "DUST_DATA", .repeat = REPEAT_WARNS,
         .help = "replicate all of the program's data, which is below DIR",
-        .more = "It [implies](applications.md#one-flag) a lock, `--restart`, `--transactions auto`, and that commits "
-                "wait for files of any size. The variable has no effect beside `--db`, and the program does not inherit it."},
+        .more = "It [implies](applications.md#one-flag) a lock, `--restart` and `--transactions auto`. "
+                "The variable has no effect beside `--db`, and the program does not inherit it."},
     {"--db", "PATTERN", "run", COMMAND(TEXT, db), .variable = "DUST_DB", .separator = ":",
         .help = "databases to replicate: globs separated by ':'",
         .more = "[One member](applications.md#several-databases) holds all files that match. "

@@ -6,7 +6,7 @@
 #
 # Only the pod that holds the lock runs Gitea. A pod counts as ready if its member is, because a rolling update waits for
 # every pod to be ready. So HAProxy, not a Service, finds the pod that answers, and holds requests while none does.
-# See tools/dev/packaging/README.md.
+# See docs/containers.md.
 apiVersion: v1
 kind: Service
 metadata:

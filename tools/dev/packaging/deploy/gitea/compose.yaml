@@ -14,7 +14,7 @@
 # a proxy, use the floating address: http://10.213.0.250:3000. A Linux host can reach it, unless Docker is rootless.
 #
 # The first user to register becomes the administrator. The variables GITEA_IMAGE and HAPROXY_IMAGE choose other images.
-# See tools/dev/packaging/README.md.
+# See docs/containers.md.
 x-cluster: &cluster
   DUST_BIND: 0.0.0.0:4001
   DUST_JOIN: gitea1:4001,gitea2:4001,gitea3:4001
