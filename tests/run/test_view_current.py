@@ -43,6 +43,39 @@ def test_a_read_beside_an_open_one_sees_every_commit(box):
     assert program.stderr == []
 
 
+# Holds a writer just after it has written its commit frame, and so before it has put that into the WAL's index.
+HOLD_AFTER_COMMIT = """
+import ctypes as C
+libc, sqlite = C.CDLL(None), C.CDLL("libsqlite3.so.0")
+sqlite.sqlite3_vfs_find.restype = C.POINTER(C.c_void_p)
+sys.go_on, sys.is_commit = threading.Event(), False
+
+@C.CFUNCTYPE(C.c_ssize_t, C.c_int, C.c_void_p, C.c_size_t, C.c_long)
+def pwrite(fd, data, size, offset, C=C, libc=libc):
+    written = libc.pwrite64(fd, C.c_void_p(data), C.c_size_t(size), C.c_long(offset))
+    if sys.is_commit:
+        sys.go_on.wait()
+    sys.is_commit = size == 24 and any(C.string_at(data + 4, 4))
+    return written
+
+vfs, sys.pwrite = sqlite.sqlite3_vfs_find(None), pwrite
+set_system_call = C.CFUNCTYPE(C.c_int, C.c_void_p, C.c_char_p, type(pwrite))(vfs[18])
+assert 0 in [set_system_call(vfs, b"pwrite", pwrite), set_system_call(vfs, b"pwrite64", pwrite)]
+"""
+
+
+def test_a_read_sees_the_programs_own_commit_once_the_member_shows_it(box):
+    (a,), program = start(box, "wal", 1)
+    program.sql("PRAGMA synchronous = OFF")
+    assert program.one(READ, conn="second") == 0
+    program.py(HOLD_AFTER_COMMIT)
+    writing = program.start("sql", conn="main", sql="UPDATE t SET x = 1")
+    wait_until("the member shows it", lambda: a.one(READ) == 1)
+    reading = program.start("sql", conn="second", sql=READ)
+    program.py("threading.Timer(0.5, sys.go_on.set).start()", conn="third")  # long enough for an old answer
+    assert (program.get(reading), program.get(writing)) == ([[1]], [])
+
+
 def test_with_a_rollback_journal_it_waits_for_the_open_one(box):
     (a, _, _), program = start(box, "delete")
     program.script("BEGIN; " + READ, conn="second")

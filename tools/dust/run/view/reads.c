@@ -113,11 +113,12 @@ static int ask(struct reads *r, bool is_covered, uint32_t *counter, struct err *
     return rv;
 }
 
-/* The counters are compared by their difference, because they wrap around. The program's own commit does not return before its writer
- * has put it into the index, where readers find it. */
+/* The counters are compared by their difference, because they wrap around. Others on this member may have seen the program's own
+ * commit before its writer has put it into the index, where readers find it. With a rollback journal, the writer's lock keeps them out. */
 static bool shows(struct view *v, uint32_t counter)
 {
-    bool is_own_commit = v->state == VIEW_COMMITTED && counter == v->txn.parent_counter + 1;
+    bool is_own_commit = v->state == VIEW_COMMITTED && counter == v->txn.parent_counter + 1 &&
+                         (!v->form.is_wal || wal_mode_has_indexed(v));
 
     return (int32_t)(v->facts.counter - counter) >= 0 || (is_own_commit && trusts_lease(v)) || view_refresh(v);
 }

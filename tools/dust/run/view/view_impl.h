@@ -333,6 +333,9 @@ void wal_erase_if_due(struct view *v);
 /* Notices a writer that has died, and an EXCLUSIVE lock that has ended. False: the files cannot be used now. */
 bool wal_mode_settle(struct view *v);
 
+/* In the state COMMITTED: has the writer put its commit into the index? */
+bool wal_mode_has_indexed(struct view *v);
+
 /* Does the caller hold SQLite's checkpoint lock? */
 bool wal_mode_is_checkpointer(const struct view *v, const struct caller *c);
 

@@ -40,6 +40,11 @@ static uint32_t committed_frames(const struct view *v)
 
 /* ---- the end of a transaction ---- */
 
+bool wal_mode_has_indexed(struct view *v)
+{
+    return committed_frames(v) >= v->commit_frame;
+}
+
 /* Ends the program's transaction, and shows its commit if the WAL index has that. If the writer died before it had
  * indexed its commit, that is shown like another member's. */
 static void end_writing(struct view *v)
@@ -50,7 +55,7 @@ static void end_writing(struct view *v)
     bool found_stale = v->state == VIEW_WRITING && !v->txn.has_written && !v->txn.was_kept &&
                        now - v->txn.granted_ms <= REFUSED_WITHIN_MS && now - v->behind_ms <= STALE_WITHIN_MS;
 
-    if (v->state == VIEW_COMMITTED && committed_frames(v) >= v->commit_frame) {
+    if (v->state == VIEW_COMMITTED && wal_mode_has_indexed(v)) {
         view_set_shown(v, v->writer,
             (struct version_facts){.size = (uint64_t)v->commit_pages * v->facts.page_size,
                 .page_size = v->facts.page_size,
