@@ -107,9 +107,11 @@ def run_alone(selection: Selection, test: str, **variables: str) -> list[Result]
 def run_failed_seeds(selection: Selection) -> list[Result]:
     """At full scale, because a smaller one may leave out the case that failed, or end before its failure."""
     lines = re.findall(r"^(\d+) (.*)", (ROOT / "tests/failed_seeds.txt").read_text(), re.M)
+    with ThreadPoolExecutor(CORES) as pool:
+        jobs = {pool.submit(run_alone, selection, test, DUST_SEED=seed, DUST_SCALE="1"): seed for seed, test in lines
+                if suite_of(test) in selection.suites and selection.markers}
     return [replace(result, missed_bound=False, failures=[f"with DUST_SEED={seed}: {text}" for text in result.failures])
-            for seed, test in lines if suite_of(test) in selection.suites and selection.markers
-            for result in run_alone(selection, test, DUST_SEED=seed, DUST_SCALE="1")]
+            for job, seed in jobs.items() for result in job.result()]
 
 
 def keep_failed_seeds(results: Sequence[Result]) -> None:
@@ -147,7 +149,7 @@ def check(plan: Plan, results: list[Result]) -> None:
     builds = [Build(name) for name in dict.fromkeys(selection.build for selection in plan.selections)]
     for build in builds:
         build.clear_logs()
-    with ThreadPoolExecutor(1) as background, ThreadPoolExecutor(1) as beside:
+    with ThreadPoolExecutor(1) as background:
         installed = background.submit(install, plan.selections)
         usable = [selection for selection in plan.selections if make(selection)]
         results += [Result(s.build, failures=["it does not build"]) for s in plan.selections if s not in usable]
@@ -160,8 +162,7 @@ def check(plan: Plan, results: list[Result]) -> None:
         jobs = [background.submit(check_run.lint, plan.lint, len(builds) > 1)] if plan.lint is not None else []
         jobs += [background.submit(check_run.meson, selection, "sim") for selection in usable]
         for selection in usable:
-            jobs.append(beside.submit(run_failed_seeds, selection))
-            results += run(selection)
+            results += run(selection) + run_failed_seeds(selection)
         results += [result for job in jobs for result in job.result()]
     for selection in [selection for selection in usable if selection.has_python]:
         results += check_run.pytest(selection, CORES, "quiet")
