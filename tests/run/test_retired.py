@@ -88,7 +88,11 @@ def test_two_machines_that_were_cut_off_join_by_the_printed_remedies(box):
 def test_members_that_have_written_nothing_retire_and_join(box):
     survivor, served, run = recovered(box)
     write(survivor.start(SERVE).says("leader: member"), "milk")
-    served.start(SERVE)
+
+    # A member that is retired while it still opens does not start, and exits with 1.
+    survivor.process.freeze()
+    served.start(SERVE).says("this process hosts the member")
+    survivor.process.thaw()
     run.start("dust run --db data/app.db -- ./server")
     assert await_exit(served.says(RETIRED)) == 6
     await_exit(run.says(RETIRED))

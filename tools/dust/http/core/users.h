@@ -36,7 +36,7 @@ bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_M
 /* Does the file give the user "*" a password, which protects nothing? For the thread that reloads. */
 bool users_ignores_password(const struct users *users);
 
-/* Who has sent this Authorization header, which may be NULL. The time taken tells nothing of names or secrets. */
+/* Checks an Authorization header, which may be NULL. The time taken tells nothing of names or secrets. */
 struct login users_log_in(struct users *users, const char *authorization);
 
 #endif

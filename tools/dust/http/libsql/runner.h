@@ -9,7 +9,7 @@
  *
  * Invariants:
  * - Only a statement outside a transaction, or a new transaction, runs again, and only if it has certainly aborted (patience.h). Its
- *   earlier results are dropped. So nothing is applied twice, and no result that a client has seen is made anew.
+ *   earlier results are dropped. So nothing is applied twice, and no result that a client has seen is replaced.
  * - A statement that the client means for a transaction never runs outside one. The exception is plain SQLite's: in version 3,
  *   where a client can ask, autocommit resumes after ON CONFLICT ROLLBACK.
  *
