@@ -12,7 +12,7 @@ import pytest
 
 import seeds
 from address_lan import V4, V6, Lan
-from cluster import scaled, wait_until
+from cluster import SLOW, scaled, wait_until
 
 # Each fault is a series of steps on the machine that runs the program.
 FAULTS = ["power-off", "cut", "partition", "kill-run", "freeze-run", "kill-keeper", "freeze-keeper", "stop", "transfer",
@@ -55,7 +55,7 @@ def take_step(lan, step, holder, other):
 
 def mend(lan, fault, machine):
     if fault.endswith("stop"):
-        machine.processes["run"].wait(60)
+        machine.processes["run"].wait(60 * SLOW)
     lan.switch.ip(f"link set {machine.link} up")
     machine.namespace.ip("route flush type blackhole")
     for role in "run", "address":
@@ -136,7 +136,7 @@ def test_a_lender_cannot_lengthen_the_lifetime_or_take_an_own_address(lan):
             wait_until("the kernel removes it", lambda: not machine.has(V4))
     machine.signal("address", SIGTERM)
     machine.signal("address", SIGCONT)
-    assert machine.processes["address"].wait(60) == 0
+    assert machine.processes["address"].wait(60 * SLOW) == 0
     assert "forever" in next(line for line in addresses(machine).splitlines() if V6 in line)
 
 

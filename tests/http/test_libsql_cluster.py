@@ -9,7 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from api import Server, start_cluster
-from cluster import wait_until
+from cluster import SLOW, wait_until
 from hrana import CLOSE, Failure, Stream, atomic, execute, response_of, rows_of, sequence, step
 from proxy import certificate
 from test_data_cluster import leader_without_majority
@@ -80,7 +80,7 @@ def test_a_transaction_goes_through_any_member_over_tls(box):
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(*certificate(box, "stranger"))
     with socket.create_server(("127.0.0.1", b.port)) as listener, ThreadPoolExecutor() as pool:
-        listener.settimeout(60)
+        listener.settimeout(60 * SLOW)
         failure = pool.submit(stream.on(a).fails, "COMMIT")
         for _ in "pinned key", "trusted certificate":
             try:

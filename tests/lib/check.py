@@ -41,7 +41,7 @@ parts: {" ".join(PARTS)}
 
 The last line is "N passed, N failed, N skipped", and the exit status is 0 only if nothing failed. See TESTING.md."""
 LINT_OF_TIER = {"short": ["--tidy=no"], "rest": ["--tidy=only", "--no-analyzer"], "second": None}
-RECORD = ROOT / "build/check-results.json"
+RECORD = ROOT / "build/last-check.json"
 RERUNS_MAX = 10  # more missed bounds than that are no accident
 PR_SET_CHILD_SUBREAPER = 36
 

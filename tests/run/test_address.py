@@ -5,7 +5,7 @@ import signal
 import pytest
 
 from address_lan import BOUND, FLAGS, V4, V6, WITH_PKTINFO, Lan
-from cluster import wait_until
+from cluster import SLOW, wait_until
 
 
 @pytest.fixture
@@ -30,7 +30,7 @@ def test_the_address_is_there_from_before_the_start_until_the_end(lan):
     lan.await_service()
     assert not machine.said("gave up")
     (lan.folder / "drain").unlink()
-    machine.processes["run"].wait(60)
+    machine.processes["run"].wait(60 * SLOW)
     assert lan.owners(V4) == lan.owners(V6) == []
 
 

@@ -8,7 +8,7 @@ import pytest
 
 from alert_machines import AlertSite
 from alert_receiver import SECRET, Receiver
-from cluster import wait_until
+from cluster import SLOW, wait_until
 from settling import settle
 
 pytestmark = pytest.mark.soak(reason="It waits 20 minutes for real alerts. unit/alert has a model of them.")
@@ -110,7 +110,7 @@ def test_single_member_that_hangs_and_a_restart_of_its_watcher(box, receiver):
         os.kill(only.process.pid, signal.SIGSTOP)
         assert "does not answer" in receiver.gets("alert")["message"]
         only.watcher.p.terminate()
-        assert only.watcher.p.wait(30) == 0
+        assert only.watcher.p.wait(30 * SLOW) == 0
         only.watch(receiver.url)
         os.kill(only.process.pid, signal.SIGCONT)
         ends_with(receiver, site, "alert")
@@ -124,7 +124,7 @@ def test_full_disk_and_a_restart_of_the_watcher(box, small_disk, receiver):
         subprocess.run(["dd", "if=/dev/zero", f"of={filler}", "bs=1M", "count=200"], capture_output=True)
         assert "full" in receiver.gets("alert")["message"]
         only.watcher.p.terminate()
-        assert only.watcher.p.wait(30) == 0
+        assert only.watcher.p.wait(30 * SLOW) == 0
         only.watch(receiver.url)
         time.sleep(LONGER_THAN_AN_ALERT_S)
         os.unlink(filler)

@@ -5,7 +5,7 @@ import socket
 
 import pytest
 
-from cluster import DUST, address, wait_until
+from cluster import DUST, SLOW, address, wait_until
 from machines import Machine, Site
 from pause_machines import PauseSite
 
@@ -16,7 +16,7 @@ CLOSED = ["/db/query?q=SELECT+1", "/db/execute", "/db/request", "/db/sql", "/db/
 
 def ask(where, path="/", method="GET"):
     """Returns the status and the body, or (None, "") while nothing listens."""
-    connection = http.client.HTTPConnection(where, timeout=30)
+    connection = http.client.HTTPConnection(where, timeout=30 * SLOW)
     try:
         connection.request(method, path, headers={"Host": "balancer.example"} if path == "/" else {})
         reply = connection.getresponse()
