@@ -17,7 +17,7 @@ struct failure {
 };
 
 /* Why a stream has lost the transaction that its client has begun. */
-enum loss : uint8_t { LOSS_NONE, LOSS_ROLLED_BACK, LOSS_ABORTED, LOSS_TIMEOUT, LOSS_MEMBER, LOSS_UNKNOWN };
+enum loss { LOSS_NONE, LOSS_ROLLED_BACK, LOSS_ABORTED, LOSS_TIMEOUT, LOSS_MEMBER, LOSS_UNKNOWN };
 
 /* Does its code tell the client to run the same again? */
 bool failure_invites_retry(const struct failure *f);

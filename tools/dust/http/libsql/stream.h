@@ -17,7 +17,7 @@
 #define STORED_SQL_BYTES_MAX ((size_t)1 << 20)
 #define SETTINGS_BYTES_MAX 2048U
 
-enum foreign_keys : uint8_t { KEYS_BY_DEFAULT, KEYS_ON, KEYS_OFF };
+enum foreign_keys { KEYS_BY_DEFAULT, KEYS_ON, KEYS_OFF };
 
 struct stream_state {
     uint64_t id, sequence;    /* the id is random; each baton has the next sequence number */
