@@ -432,6 +432,7 @@ static int wait_for_own_name(struct node *n, struct err *e)
 int node_start(struct node **out, struct database *db, const struct node_options *opt, struct err *e)
 {
     struct node *n = sodium_init() >= 0 ? parts_create(db) : NULL;
+    bool has_data = opt->mode == NODE_RESUME && !opt->refetch;
     int rv;
 
     if (n == NULL) {
@@ -474,7 +475,9 @@ int node_start(struct node **out, struct database *db, const struct node_options
     while (!n->up) {
         pthread_cond_wait(&n->cond, &n->mutex);
     }
-    if (n->state == NODE_FAILED) {
+
+    /* A member can hear of its removal before this thread wakes. If it has its data, it opens, so that it can leave. */
+    if (n->state == NODE_FAILED && !(has_data && node_was_removed(n))) {
         if (e != NULL) {
             *e = n->failure;
         }

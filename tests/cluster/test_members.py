@@ -9,6 +9,7 @@ import pytest
 import tool
 from cluster import Dead, Late, SLOW, SqlError, free_port, hold_up_checkpoint, plain, scaled, wait_until
 from deadline import within
+from held_lookups import HeldLookups, descheduled, thread_of
 from tap import Tap
 
 
@@ -219,6 +220,26 @@ def test_removed_while_it_was_down(box, long):
     assert rows_once_removed(b) == 10
     assert "left the cluster" in b.one("SELECT dust_leave()")
     assert plain(b.path, "SELECT count(*) FROM t") == [(10,)]
+
+
+def test_told_of_its_removal_before_its_open_returns(box):
+    """The open has to succeed all the same, or nobody could call dust_leave()."""
+    a, b = box.cluster(2)
+    b.script("CREATE TABLE t(x); INSERT INTO t VALUES(1)")
+    number = b.id()
+    b.kill9()
+    a.one("SELECT dust_remove(?)", number)
+
+    with HeldLookups("open */b.db-dust/raft/*") as lookups:
+        shell = box.shell(env=lookups.env)
+        shell.send(".log stderr\n.open " + b.path)
+        while thread_of(call := lookups.take()) == shell.pid:  # until the event loop starts, which the open waits for
+            call.close()
+    with descheduled(shell.pid):
+        call.close()
+        wait_until("it knows", lambda: "was removed from its cluster" in "".join(shell.stderr))
+    assert "left the cluster" in shell.run("SELECT dust_leave();", check=False), shell.stderr
+    assert plain(b.path, "SELECT * FROM t") == [(1,)]
 
 
 def test_removed_before_a_checkpoint(box):

@@ -1,13 +1,20 @@
 """Stops a thread of another process just before it looks a file up, so that a test can decide a race."""
 # mypy: allow-untyped-calls, no-warn-return-any
+import contextlib
+import ctypes
 import os
 import socket
 import sys
 import uuid
+from collections.abc import Iterator
+
+import psutil
 
 from cluster import LIB, wait_until
 
 SLOW_LOOKUPS = os.path.join(os.path.dirname(LIB), "tests", "libslow_lookups.so")
+PTRACE_DETACH, PTRACE_SEIZE, PTRACE_INTERRUPT = 17, 0x4206, 0x4207
+WAIT_FOR_THREADS = 0x40000000  # __WALL
 
 
 class HeldLookups:
@@ -43,3 +50,20 @@ class HeldLookups:
 def thread_of(call: socket.socket) -> int:
     """The id of the thread that waits. It can be asked for once."""
     return int.from_bytes(call.recv(4), sys.byteorder)
+
+
+@contextlib.contextmanager
+def descheduled(thread: int) -> Iterator[None]:
+    """Keeps one thread of a child process from running, from the moment it sleeps. The other threads go on."""
+    def ptrace(request: int) -> None:
+        if ctypes.CDLL(None, use_errno=True).ptrace(request, thread, None, None) < 0:
+            raise OSError(ctypes.get_errno(), "ptrace")
+
+    wait_until("the thread sleeps", lambda: psutil.Process(thread).status() == psutil.STATUS_SLEEPING)
+    ptrace(PTRACE_SEIZE)
+    ptrace(PTRACE_INTERRUPT)
+    os.waitpid(thread, WAIT_FOR_THREADS)
+    try:
+        yield
+    finally:
+        ptrace(PTRACE_DETACH)
