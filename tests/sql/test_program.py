@@ -9,6 +9,9 @@ from program_calls import OVERTAKEN_EVERY
 
 QUICK, SOAK = 1200, 3000  # sequences in each way. CI runs a quarter of QUICK.
 
+# A seed of failed_seeds.txt repeats a whole soak for one sequence, whose fault has a test of its own in the first tier.
+pytestmark = [] if seeds.draw() == 1 else [pytest.mark.second]
+
 
 @pytest.mark.parametrize("way", program_run.WAYS)
 def test_random_programs(way):
