@@ -129,6 +129,17 @@ def test_what_a_unit_names_is_compared(namespaces, pair):
     assert "a.conf" not in problems["settings_differ"]
 
 
+def test_a_file_that_is_named_twice_is_reported_once(namespaces, pair):
+    """A variable names it, and it is in the service's directory."""
+    a, b = form(pair, start_service)
+    (a.folder / "more-etc/shop/b.conf").write_text("c")
+    for machine in b, a:
+        (machine.folder / "variables").write_text("COLOUR=/etc/shop/b.conf\n")
+        machine.stop()
+        start_service(machine)
+    assert await_differences(a, "settings_differ")["settings_differ"].endswith(" in /etc/shop/b.conf")
+
+
 def test_a_restart_stays_and_a_stop_hands_over(namespaces, box):
     with SetupSite(box) as site, socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as notifications:
         a, b, c = site

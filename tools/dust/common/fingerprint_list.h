@@ -51,13 +51,16 @@ static inline bool fingerprint_next(const char **list, struct fingerprint *out)
     return true;
 }
 
+static inline bool fingerprint_has_name_of(const struct fingerprint *f, const struct fingerprint *other)
+{
+    return f->name_length == other->name_length && memcmp(f->name, other->name, (size_t)f->name_length) == 0;
+}
+
 /* Returns the value of the list's line with the same kind and name as `like`, or NULL. A program's name does not count. */
 static inline const char *fingerprint_find(const char *list, const struct fingerprint *like)
 {
     for (struct fingerprint f; fingerprint_next(&list, &f);) {
-        bool has_name = f.name_length == like->name_length && memcmp(f.name, like->name, (size_t)f.name_length) == 0;
-
-        if (f.kind == like->kind && (has_name || f.kind == FINGERPRINT_PROGRAM)) {
+        if (f.kind == like->kind && (fingerprint_has_name_of(&f, like) || f.kind == FINGERPRINT_PROGRAM)) {
             return f.value;
         }
     }

@@ -17,6 +17,7 @@ struct side {
 /* What differs, for a sentence and for a command. */
 struct names {
     char *text, *words;
+    struct fingerprint named[NAMED_MAX];
     unsigned n;
 };
 
@@ -77,17 +78,30 @@ static bool differs(const struct fingerprint *f, const struct side *other, bool 
     return !fingerprint_is(f->value, value);
 }
 
+static char *name_as_word(const struct fingerprint *f)
+{
+    char *name = say("%.*s", f->name_length, f->name), *word = name != NULL ? shell_word(name) : NULL;
+
+    sqlite3_free(name);
+    return word;
+}
+
+/* A file comes twice if the command line names it, and it is in the service's directory too. */
 static void add_name(struct names *names, const struct fingerprint *f)
 {
-    char *name = say("%.*s", f->name_length, f->name);
-
-    if (++names->n <= NAMED_MAX && name != NULL) {
-        names->text = say("%z%s%s", names->text, names->n > 1 ? ", " : "", name);
-        names->words = say("%z %z", names->words, shell_word(name));
-    } else if (names->n == NAMED_MAX + 1) {
+    for (unsigned i = 0; i < names->n && i < NAMED_MAX; i++) {
+        if (fingerprint_has_name_of(f, &names->named[i])) {
+            return;
+        }
+    }
+    if (names->n < NAMED_MAX) {
+        names->named[names->n] = *f;
+        names->text = say("%z%s%.*s", names->text, names->n > 0 ? ", " : "", f->name_length, f->name);
+        names->words = say("%z %z", names->words, name_as_word(f));
+    } else if (names->n == NAMED_MAX) {
         names->text = say("%z and more", names->text);
     }
-    sqlite3_free(name);
+    names->n++;
 }
 
 static bool is_inside(const struct fingerprint *f, const struct fingerprint *directory)
@@ -100,14 +114,15 @@ static bool is_inside(const struct fingerprint *f, const struct fingerprint *dir
 static void add_file(struct names *names, const struct fingerprint *file, const struct side *a, const struct side *b)
 {
     const char *list = a->list;
-    unsigned n_before = names->n;
+    bool knows_one = false;
 
     for (struct fingerprint f; fingerprint_next(&list, &f);) {
         if (is_inside(&f, file) && differs(&f, b, false)) {
             add_name(names, &f);
+            knows_one = true;
         }
     }
-    if (names->n == n_before) {
+    if (!knows_one) {
         add_name(names, file);
     }
 }
@@ -127,14 +142,6 @@ static bool read_line(const struct side *side, enum fingerprint_kind kind, struc
         }
     }
     return false;
-}
-
-static char *name_as_word(const struct fingerprint *f)
-{
-    char *name = say("%.*s", f->name_length, f->name), *word = name != NULL ? shell_word(name) : NULL;
-
-    sqlite3_free(name);
-    return word;
 }
 
 static void check_program_exists(struct exam *x, const struct side *side)
