@@ -32,6 +32,8 @@ Environment=USER=git HOME=/var/lib/gitea GITEA_WORK_DIR=/var/lib/gitea
 WantedBy=multi-user.target
 """
     SETTINGS = """RUN_USER = git
+; Gitea would add this line on the machines where it has run.
+WORK_PATH = /var/lib/gitea
 [server]
 OFFLINE_MODE = true
 DISABLE_SSH = true
