@@ -10,7 +10,8 @@
 /* The Levenshtein distance, in any letter case. */
 static inline size_t similar_edits(const char *name, const char *known)
 {
-    size_t row[SIMILAR_NAME_MAX + 1], n = strnlen(known, SIMILAR_NAME_MAX);
+    size_t row[SIMILAR_NAME_MAX + 1], length = strlen(known);
+    size_t n = length < SIMILAR_NAME_MAX ? length : SIMILAR_NAME_MAX;
 
     for (size_t j = 0; j <= n; j++) {
         row[j] = j;

@@ -6,7 +6,7 @@ dustcommon = static_library('dustcommon',
   'progress_line.c', 'put_back.c', 'relative_path.c',
   'shell_word.c', 'soundness.c', 'sql_dump.c', 'sql_reader.c', 'sync_status.c', 'text.c', 'times.c', 'unistr.c',
   'unnamed_file.c', 'utf8.c',
-  '../../../ext/sql/lock_claim.c',
+  static ? [] : '../../../ext/sql/lock_claim.c', # the static command has all of ext/
   include_directories: root,
   dependencies: [sqlite3_headers, raft.partial_dependency(includes: true), libsodium],
   gnu_symbol_visibility: 'hidden',
