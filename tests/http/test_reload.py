@@ -4,12 +4,14 @@ import os
 import signal
 import ssl
 import subprocess
+import tempfile
 from pathlib import Path
 
 import pytest
 
+import tool
 from api import Server
-from cluster import wait_until
+from cluster import address, wait_until
 from proxy import certificate
 
 
@@ -49,12 +51,38 @@ def test_a_password_for_everybody_gets_a_warning(box, guarded):
     said(guarded, "is ignored, so anybody has its permissions")
 
 
+def test_a_users_file_that_others_can_read_gets_a_warning_and_one_that_they_can_write_is_refused(box, guarded):
+    def reload_public_file(folder_mode, login):
+        os.chmod(folder, folder_mode)
+        public.write_text(users(login))
+        guarded.p.send_signal(signal.SIGHUP)
+        wait_until("it has the new users", lambda: may(guarded, login))
+
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        public = Path(folder, "users.json")
+        public.touch()
+        public.chmod(0o644)
+        os.unlink(box.path("users.json"))
+        os.symlink(public, box.path("users.json"))
+        before = len(guarded.log())
+        reload_public_file(0o700, "bob")
+        reload_public_file(0o700, "cy")
+        assert "can read the passwords" not in guarded.log()[before:]
+        reload_public_file(0o755, "di")
+        wait_until("it warns", lambda: "can read the passwords" in guarded.log()[before:])
+
+        public.chmod(0o666)
+        assert "chmod 600" in tool.run("serve", box.path("new.db"), "--bind", address(), "--http", address(),
+                                       "--auth", str(public), code=1)
+
+
 @pytest.mark.parametrize("harm, cause", [
     (lambda file: file.write_text(users("bob")[:-9]), "not a JSON array"),
     (lambda file: file.write_text(""), "not a JSON array"),
     (Path.unlink, "No such file"),
     (lambda file: (file.unlink(), os.mkfifo(file)), "not a regular file"),
-], ids=["half", "empty", "missing", "pipe"])
+    (lambda file: (file.write_text(users("bob")), file.chmod(0o666)), "can write to"),
+], ids=["half", "empty", "missing", "pipe", "writable"])
 def test_a_broken_users_file_changes_nothing(box, guarded, harm, cause):
     harm(Path(box.path("users.json")))
     guarded.p.send_signal(signal.SIGHUP)

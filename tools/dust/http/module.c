@@ -9,6 +9,7 @@
 
 #include "tools/dust/http/certificate.h"
 #include "tools/dust/http/cluster/cluster.h"
+#include "tools/dust/http/core/textfile.h"
 #include "tools/dust/http/core/users.h"
 #include "tools/dust/http/data/queue.h"
 #include "tools/dust/http/databases/database_pool.h"
@@ -80,12 +81,18 @@ static bool check_options(const struct http_options *o, char error[HTTP_ERROR_MA
     return true;
 }
 
-static void warn_of_ignored_password(const struct server *s)
+static void warn_of_weak_logins(const struct server *s)
 {
     if (s->users != NULL && users_ignores_password(s->users)) {
         server_log(s,
             "warning: the password of the user \"*\" in %s is ignored, so anybody has its permissions without a login. "
             "Give that user a name",
+            s->options.auth);
+    }
+    if (s->users != NULL && textfile_is_public(s->options.auth)) {
+        server_log(s,
+            "warning: every user on this machine can read the passwords and tokens in %s. Run chmod 600 on it, and "
+            "consider replacing them",
             s->options.auth);
     }
 }
@@ -118,7 +125,7 @@ static struct server *start(const struct http_options *options, char error[HTTP_
         stop(s);
         return NULL;
     }
-    warn_of_ignored_password(s);
+    warn_of_weak_logins(s);
     return s;
 }
 
@@ -206,7 +213,7 @@ static void reload(struct server *s)
 
     if (s->users != NULL && users_reload(s->users, s->options.auth, error)) {
         server_log(s, "reloaded the users from %s", s->options.auth);
-        warn_of_ignored_password(s);
+        warn_of_weak_logins(s);
     } else if (s->users != NULL) {
         server_log(s, "error: keeping the old users: %s", error);
     }

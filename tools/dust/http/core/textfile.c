@@ -1,6 +1,7 @@
 #include "tools/dust/http/core/textfile.h"
 
 #include <errno.h>
+#include <limits.h>
 #include <stdio.h>
 #include <stdlib.h>
 #include <string.h>
@@ -57,4 +58,21 @@ char *textfile_read_again(const char *flag, const char *path, char error[HTTP_ER
         return NULL;
     }
     return textfile_read(flag, path, error);
+}
+
+bool textfile_is_public(const char *path)
+{
+    char real[PATH_MAX];
+    struct stat st;
+
+    if (realpath(path, real) == NULL || stat(real, &st) != 0 || (st.st_mode & S_IROTH) == 0) {
+        return false;
+    }
+    for (char *slash = strrchr(real, '/'); slash != NULL && slash != real; slash = strrchr(real, '/')) {
+        *slash = '\0';
+        if (stat(real, &st) != 0 || (st.st_mode & S_IXOTH) == 0) {
+            return false;
+        }
+    }
+    return true;
 }

@@ -11,4 +11,7 @@ char *textfile_read(const char *flag, const char *path, char error[HTTP_ERROR_MA
 /* The same, but it refuses a pipe, which can be read only once. */
 char *textfile_read_again(const char *flag, const char *path, char error[HTTP_ERROR_MAX]);
 
+/* Do its mode and those of the directories above it let every user read it? */
+bool textfile_is_public(const char *path);
+
 #endif

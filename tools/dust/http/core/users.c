@@ -8,6 +8,7 @@
 #include <stdlib.h>
 #include <string.h>
 #include <strings.h>
+#include <sys/stat.h>
 
 #include "tools/dust/http/core/textfile.h"
 #include "tools/dust/http/util/json_input.h"
@@ -275,15 +276,29 @@ static struct users *users_parse(char *text, const char *path, char error[HTTP_E
     return users;
 }
 
+/* Whoever may write the file can add a login. */
+static bool is_protected(const char *path, char error[HTTP_ERROR_MAX])
+{
+    struct stat st;
+
+    if (stat(path, &st) == 0 && S_ISREG(st.st_mode) && (st.st_mode & S_IWOTH) != 0) {
+        snprintf(error, HTTP_ERROR_MAX,
+            "--auth: every user on this machine can write to %.700s. Check its users, and run chmod 600 on it", path);
+        return false;
+    }
+    return true;
+}
+
 struct users *users_load(const char *path, char error[HTTP_ERROR_MAX])
 {
-    return users_parse(textfile_read("--auth", path, error), path, error);
+    return is_protected(path, error) ? users_parse(textfile_read("--auth", path, error), path, error) : NULL;
 }
 
 /* Reads the users file again, and swaps the new list in if it is valid. */
 bool users_reload(struct users *users, const char *path, char error[HTTP_ERROR_MAX])
 {
-    struct users *fresh = users_parse(textfile_read_again("--auth", path, error), path, error);
+    char *text = is_protected(path, error) ? textfile_read_again("--auth", path, error) : NULL;
+    struct users *fresh = users_parse(text, path, error);
     struct user *old = users->list;
 
     if (fresh == NULL) {
