@@ -238,6 +238,11 @@ def test_a_restart_stays_and_machines_that_differ_are_named(site):  # noqa: F811
         c.write("/etc/default/shop", "COLOUR=blue\n")
         await_finding(a, "settings_differ", "/etc/default/shop")
 
+        c.run("systemctl disable --now dust-shop-alert; rm /etc/systemd/system/dust-shop-alert.service")
+        await_finding(c, "unit_changed", "lacks the unit that sends them")
+        c.run("dust setup shop.service --yes; systemctl is-active dust-shop-alert")
+        await_rest(site)
+
         for line in "systemctl stop shop", "systemctl poweroff":
             began, m = time.monotonic(), named(site, run)
             m.attempt(line)

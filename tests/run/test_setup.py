@@ -317,7 +317,11 @@ def test_an_invitation_carries_the_archive_and_the_target_of_the_alerts(site):
 @pytest.mark.second
 @pytest.mark.long
 def test_a_rehearsal_sends_a_test_alert_and_fails_if_that_is_not_delivered(site):
-    a, _, _ = site.form("--alert", f"cat >> {site[0].folder}/alerts/sent")
+    a, b, _ = site.form("--alert", f"cat >> {site[0].folder}/alerts/sent")
+    assert "fewer than two machines send alerts" in a.dust("rehearse", "--yes", code=1)
+    for machine in a, b:
+        machine.spawn(tool.DUST, "doctor", "--config", "shop", "--alert", "true")
+    a.await_rows("SELECT count(*) FROM dust_starts WHERE kind = 'alert' AND state = 'alive'", [[2]])
     assert "test alert was not delivered" in a.dust("rehearse", "--yes", code=1)
     (a.folder / "alerts").mkdir()
     assert "test alert" in a.dust("rehearse", "--yes")

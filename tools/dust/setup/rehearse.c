@@ -15,6 +15,7 @@
 #include <sys/stat.h>
 #include <unistd.h>
 
+#include "raft/identity/start_record.h"
 #include "raft/net/roster.h"
 #include "tools/dust/cli/query.h"
 #include "tools/dust/cli/stop.h"
@@ -290,6 +291,19 @@ static bool send_test_alert(const struct rehearsal *h)
         NULL);
 }
 
+/* A test that arrives proves the target. Real alerts also need a watcher that outlives any one machine. */
+static bool has_two_watchers(const struct rehearsal *h)
+{
+    char *text = one_text(h->lock.db,
+        "SELECT 1 FROM temp.dust_starts WHERE kind = '" START_ALERT "' AND state = '" START_ALIVE "' "
+        "GROUP BY kind HAVING count(DISTINCT member) >= 2",
+        NULL);
+    bool has_two = text != NULL;
+
+    sqlite3_free(text);
+    return has_two;
+}
+
 /* Moves the application to each of the other machines, and then home. Returns an exit code. */
 static int tour(struct rehearsal *h)
 {
@@ -307,6 +321,11 @@ static int tour(struct rehearsal *h)
             return give_up(
                 h, &(struct visit){.token = 0}, formatted("a real failure would bring no takeover: %s", cause));
         }
+    }
+    if (h->alert != NULL && !has_two_watchers(h)) {
+        return complain(EXIT_FAILED,
+            "the application ran on each machine, but fewer than two machines send alerts. Run `dust setup` again on "
+            "each, with --alert");
     }
     if (h->alert != NULL && !send_test_alert(h)) {
         return complain(EXIT_FAILED, "the application ran on each machine, but the test alert was not delivered");

@@ -1,5 +1,6 @@
 #include "tools/dust/setup/side_units.h"
 
+#include <string.h>
 #include <unistd.h>
 
 #include "tools/dust/common/complain.h"
@@ -7,12 +8,12 @@
 #include "tools/dust/setup/alert_file.h"
 #include "tools/dust/setup/dialog.h"
 
-static struct unit unit_of(const struct installation *in, enum side_unit which)
+static struct unit unit_of(const char *name, enum side_unit which)
 {
     static const char *const roles[SIDE_UNITS] = {[SIDE_ADDRESS] = "address", [SIDE_ALERT] = "alert"};
 
     return (struct unit){
-        .name = formatted("dust-%s-%s" UNIT_SUFFIX, in->name, roles[which]), .properties = "", .files = ""};
+        .name = formatted("dust-%s-%s" UNIT_SUFFIX, name, roles[which]), .properties = "", .files = ""};
 }
 
 static const char *path_of(const struct unit *u)
@@ -39,7 +40,7 @@ void side_units_print(const struct installation *in)
         print_line("%s will have the target of the alerts.", installation_file_beside(in->flags_path, ALERT_SUFFIX));
     }
     for (enum side_unit which = 0; in->unit.name != NULL && which < SIDE_UNITS; which++) {
-        struct unit u = unit_of(in, which);
+        struct unit u = unit_of(in->name, which);
 
         if (is_wanted(in, which)) {
             print_line("%s will have:", path_of(&u));
@@ -76,7 +77,7 @@ static int remove_unit(const struct unit *u)
 
 int side_unit_update(const struct installation *in, enum side_unit which)
 {
-    struct unit u = unit_of(in, which);
+    struct unit u = unit_of(in->name, which);
 
     if (in->unit.name == NULL) {
         return EXIT_OK;
@@ -99,9 +100,19 @@ int side_units_remove(const struct installation *in)
     int rv = EXIT_OK;
 
     for (enum side_unit which = 0; in->unit.name != NULL && rv == EXIT_OK && which < SIDE_UNITS; which++) {
-        struct unit u = unit_of(in, which);
+        struct unit u = unit_of(in->name, which);
 
         rv = remove_unit(&u);
     }
     return rv;
+}
+
+bool side_units_lack_alerts(const struct unit *service)
+{
+    const char *name = formatted("%.*s", (int)(strlen(service->name) - strlen(UNIT_SUFFIX)), service->name);
+    struct unit sender = unit_of(name, SIDE_ALERT);
+    char directory[PATH_MAX];
+    bool has_target = access(formatted("%s/%s" ALERT_SUFFIX, config_directory(directory), name), F_OK) == 0;
+
+    return has_target && access(path_of(&sender), F_OK) != 0;
 }

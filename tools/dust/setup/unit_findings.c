@@ -10,6 +10,7 @@
 #include "tools/dust/doctor/findings/finding_list.h"
 #include "tools/dust/doctor/subcommands.h"
 #include "tools/dust/setup/dialog.h"
+#include "tools/dust/setup/side_units.h"
 #include "tools/dust/setup/subcommands.h"
 #include "tools/dust/setup/unit_commands.h"
 
@@ -30,6 +31,11 @@ static void check_drop_in(void *findings, const struct unit *u)
                     u->name),
                 sqlite3_mprintf("To use the new ones, which restarts the unit here:"),
                 sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
+    } else if (side_units_lack_alerts(u)) {
+        findings_add(findings,
+            (struct finding){FINDING_WARNING, CHECK_UNIT_CHANGED, 0,
+                sqlite3_mprintf("%s has a target for alerts, but this machine lacks the unit that sends them", u->name),
+                sqlite3_mprintf("To write it again:"), sqlite3_mprintf("sudo dust setup %s --yes", quoted(u->name))});
     }
 }
 
