@@ -74,4 +74,5 @@ def test_deb_survives_the_kill_of_the_leader_and_can_be_removed(roots, release):
     assert faults_of_installed_manual(root / "usr/share/doc/dust") == []
 
     inside(root, "dpkg --purge dust")
-    assert inside(root, "find /usr /etc -name 'dust*' -o -name 'libdust*'") == ""
+    assert inside(root, "find /usr /etc -name 'dust*' -o -name 'libdust*'") == "/etc/dust\n"
+    assert inside(root, "ls -A /etc/dust") == "user-key-0\n", "root's key belongs to its clusters, not to the package"
