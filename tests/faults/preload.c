@@ -587,8 +587,21 @@ long syscall(long number, ...)
 
 int clock_gettime(clockid_t clock, struct timespec *t)
 {
-    REAL(clock_gettime);
-    int rv = real(clock, t);
+    static _Thread_local volatile bool is_looking_up __attribute__((tls_model("initial-exec")));
+    static __typeof__(&clock_gettime) real;
+    int rv;
+
+    /* dlsym can call free, and ASan's free reads the clock, only to pace itself. */
+    if (is_looking_up) {
+        *t = (struct timespec){0};
+        return 0;
+    }
+    if (real == NULL) {
+        is_looking_up = true;
+        real = (__typeof__(&clock_gettime))dlsym(RTLD_NEXT, "clock_gettime");
+        is_looking_up = false;
+    }
+    rv = real(clock, t);
 
     if (rv == 0 && clock == CLOCK_REALTIME && control->clock_ms != 0) {
         t->tv_sec += control->clock_ms / 1000;
