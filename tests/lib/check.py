@@ -10,7 +10,6 @@ import signal
 import subprocess
 import sys
 import time
-import urllib.parse
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict, dataclass, field, replace
@@ -127,7 +126,7 @@ def end_build(build: Build, results: list[Result]) -> None:
     reports = {path.name: text for path in build.reports.iterdir() if (text := path.read_text(errors="replace"))}
     for name, text in reports.items():
         summary = re.findall(r"^SUMMARY: (.*)", text, re.M) or text.strip().splitlines()
-        results.append(Result(build.name, failures=[f"{urllib.parse.unquote(name)}: {summary[0]}"], output=text))
+        results.append(Result(build.name, failures=[f"{name}: {summary[0]}"], output=text))
     late = [r for r in results if r.build == build.name and r.missed_bound and not r.unstable]
     for first in late if len(late) <= RERUNS_MAX and not reports else []:
         if [result.passed for result in run_alone(Selection("again", build.name, []), first.test)] == [1]:

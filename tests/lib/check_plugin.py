@@ -9,7 +9,6 @@ import random
 import re
 import signal
 import subprocess
-import urllib.parse
 import zlib
 from collections.abc import Generator
 from typing import Any
@@ -88,7 +87,7 @@ def has_crashed(report: pytest.TestReport) -> bool:
 
 
 def set_variables(item: Any) -> None:
-    function = urllib.parse.quote(item.plain_id.partition("[")[0], safe="")
+    function = re.sub("/|::", "-", item.plain_id.partition("[")[0])  # the sanitizers give "%" and ":" a meaning
     for name in {"ASAN_OPTIONS", "UBSAN_OPTIONS", "TSAN_OPTIONS"} & set(GIVEN):  # a report is named after its test
         os.environ[name] = GIVEN[name].replace("/reports/sanitizer", f"/reports/{function}")
     if "DUST_TMPFS" in GIVEN:  # the short tier uses the disk, so that CI also tests on a real file system
