@@ -155,6 +155,12 @@ void recording_begin_statement(struct conn *c, const char *sql)
     follow_savepoints(c, sql);
 }
 
+/* A comment before BEGIN labels the transaction. That is how `dust undo` knows that its script has run. */
+static bool is_bare_begin(const char *sql)
+{
+    return may_begin_with(sql, 'B') && begins_with(sql, "BEGIN") && !(sql[0] == '/' && sql[1] == '*');
+}
+
 void recording_add(struct conn *c, sqlite3_stmt *stmt, const char *sql)
 {
     const sqlite3_api_routines *api = c->lib->api;
@@ -162,7 +168,7 @@ void recording_add(struct conn *c, sqlite3_stmt *stmt, const char *sql)
     struct dfile *f = c->files;
     char *expanded;
 
-    if (f->statements == STATEMENTS_OFF || (may_begin_with(sql, 'B') && begins_with(sql, "BEGIN"))) {
+    if (f->statements == STATEMENTS_OFF || is_bare_begin(sql)) {
         return;
     }
     r->last = stmt;

@@ -49,6 +49,7 @@ def test_a_range_is_undone_in_one_transaction(box, bounds):
     assert f"undone already, by transaction {later + 1}" in not_undone(a, "--since", start, "--index", last)
 
 
+@pytest.mark.rest
 def test_rows_that_a_script_has_put_back_are_not_inserted_again(box):
     a = Archived(box, "CREATE TABLE notes(text); INSERT INTO notes VALUES('lost')")
     mistake = a.commit("DELETE FROM notes")
