@@ -387,8 +387,8 @@ class Run:
         if self.verbose:
             print(len(self.done), op, want, got if got != want else "", sep="\n    ", flush=True)
         self.maker.heard(op, want)
-        if again and "changes()" in str(op):
-            return None  # of the try before
+        if again and ("changes()" in str(op) or want.startswith("100 ")):
+            return None  # until the statement has ended, changes() is that of the try before
         same = verdict(op, want, got, self.restarted)
         assert same is not False, "step %d: %s\nplain SQLite: %s\ndust:         %s" % (len(self.done), op, want, got)
         return same
