@@ -9,7 +9,8 @@ A seed chooses the steps; the timing within a step is the machine's. Two propert
   - Whatever serves the database has all that the archive is known to hold, unless the operator chose an earlier point,
     and has nothing that was never written. A refusal is allowed if its message names a remedy that works.
   - Every archived point within the retention is restored exactly by its index. By its time it is restored exactly too,
-    or the restore warns that a clock was wrong.
+    or the restore warns that a clock was wrong. The time is taken just after the commit, so for a generation's last point it may
+    be refused as a gap, if the advice leads to that point.
 """
 import argparse
 import concurrent.futures
@@ -126,6 +127,8 @@ class Sequence:
         assert rows == point.rows, (point, rows, said)
         if point.time is not None:
             rows, said = self.restored("--at", point.time.isoformat())
+            if f"Use --generation {point.generation} for the last point before the gap" in said:
+                rows, _ = self.restored("--generation", point.generation)
             is_warned = self.was_clock_wrong and ("cannot be trusted" in said or "two clusters" in said)
             assert rows == point.rows or is_warned, (point, rows, said)
 
