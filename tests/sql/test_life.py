@@ -256,8 +256,10 @@ def test_a_thousand_opens(m):
         sys.modules['__main__'].names['arg'] = arg
         use(50)
         """, m.path)
+    m.checkpoint()  # the first one opens a descriptor that stays
     threads, fds = m.threads(), len(os.listdir("/proc/%d/fd" % m.pid))
     m.py("use(%d)" % scaled(1000, 50))
+    m.checkpoint()
     # Work in the background (the log's next segment, a checkpoint) has a file or a thread of its own at times.
     wait_until("as many threads as before", lambda: m.threads() <= threads)
     wait_until("as many files as before", lambda: len(os.listdir("/proc/%d/fd" % m.pid)) <= fds)
