@@ -10,7 +10,8 @@ from program_calls import OVERTAKEN_EVERY
 QUICK, SOAK = 1200, 3000  # sequences in each way. CI runs a quarter of QUICK.
 
 # A seed of failed_seeds.txt repeats a whole soak for one sequence, whose fault has a test of its own in the first tier.
-pytestmark = [] if seeds.draw() == 1 else [pytest.mark.second]
+# A soak can take half an hour on a disk. Each call has a deadline of its own.
+pytestmark = [] if seeds.draw() == 1 else [pytest.mark.second, pytest.mark.timeout(3600)]
 
 
 @pytest.mark.parametrize("way", program_run.WAYS)
