@@ -9,8 +9,8 @@ A seed chooses the steps; the timing within a step is the machine's. Two propert
   - Whatever serves the database has all that the archive is known to hold, unless the operator chose an earlier point,
     and has nothing that was never written. A refusal is allowed if its message names a remedy that works.
   - Every archived point within the retention is restored exactly by its index. By its time it is restored exactly too,
-    or the restore warns that a clock was wrong. The time is taken just after the commit, so for a generation's last point it may
-    be refused as a gap, if the advice leads to that point.
+    or the restore warns that a clock was wrong. The time is taken just after the commit, so for a generation's last
+    point it may be refused as a gap, if the advice leads to that point.
 """
 import argparse
 import concurrent.futures
