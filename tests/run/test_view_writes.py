@@ -27,10 +27,6 @@ def assert_same(member, program, what=None):
     assert member.sql(CONTENT) == program.sql(CONTENT), what
 
 
-def log_length(member):
-    return member.one("SELECT count(*) FROM dust_log")
-
-
 def reopen(program, member, mode):
     program.close()
     program.open(member.path)
@@ -222,13 +218,13 @@ def test_a_rollback_commits_nothing_although_it_does_not_restore_free_pages(box,
     program = through_view(box, member.path)
     reopen(program, member, "delete")
     program.script("PRAGMA page_size = %d; VACUUM; %s; %s; DELETE FROM t WHERE rowid > 30" % (page_size, ROWS, ROWS))
-    before = log_length(member)
+    before = member.head()
     for mode, synchronous in itertools.product(MODES[:-1], ["off", "full"]):
         reopen(program, member, mode)
         program.script("PRAGMA synchronous = %s; BEGIN; UPDATE t SET x = randomblob(3000); %s; %s; ROLLBACK"
                        % (synchronous, ROWS, ROWS))
         assert_same(member, program, (mode, synchronous))
-    assert log_length(member) == before and program.stderr == []
+    assert member.head() == before and program.stderr == []
 
 
 @pytest.mark.parametrize("before", ["", "PRAGMA locking_mode = EXCLUSIVE; %s; PRAGMA locking_mode = NORMAL" % UPDATE],
