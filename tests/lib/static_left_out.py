@@ -51,7 +51,6 @@ LEFT_OUT = {
         "run/test_children.py",
         "run/test_matrix.py::test_cell[preloaded]",
         "run/test_other_user.py::test_an_entrypoint_that_empties_the_environment",
-        "run/test_patterns.py::test_an_older_cluster_goes_on_under_the_same_line[a cluster for each file]",
         "run/test_refused_writes.py::test_frequent_conflicts_are_named[extension]",
         "run/test_remedies.py::test_remedy[write_conflicts]",
     ],

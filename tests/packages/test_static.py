@@ -358,8 +358,9 @@ def test_without_the_view_only_an_installed_library_runs_the_program(box, dust, 
     assert done.returncode == 1 and "needs the view" in done.stderr and "deb or tarball" in done.stderr, done.stderr
     assert os.listdir(box.dir) == []
 
-    done = attempt(*outer, installed, "run", "--", "sh", "-c", f'{PYTHON} -c "{WAY}"')
-    assert done.stdout == "preloaded\n" and "the view is not available" in done.stderr, done.stderr
+    done = attempt(*outer, installed, "run", "--db", box.path("app.db"), "--bind", address(), "--", "sh", "-c",
+                   f"sqlite3 {box.path('app.db')} 'CREATE TABLE t(x); SELECT dust_role()'")
+    assert (done.returncode, done.stdout) == (0, "leader\n"), done.stderr
 
 
 # ---- the suites of the ordinary command ----
