@@ -335,12 +335,12 @@ def test_a_repeated_call_commits_nothing_twice(box, member, library, age):
     program = start(box, library=library, python=PYTHON if age == "system" else static_sqlite.python(age))
     alter(program, repeats=1)
     for rows, settings in enumerate(itertools.filterfalse(lambda s: has_hidden_end(*s), SETTINGS)):
-        before = member.one("SELECT count(*) FROM dust_log")
+        before = member.one("SELECT coalesce(max(idx), 0) FROM dust_log")
         program.open(member.path)
         configure(program, *settings)
         program.script("INSERT INTO t VALUES(1); PRAGMA wal_checkpoint(TRUNCATE); INSERT INTO t VALUES(1)")
         assert member.one("SELECT count(*) FROM t") == 2 * rows + 2, settings
-        assert member.one("SELECT count(*) FROM dust_log") == before + 2, settings
+        assert member.one("SELECT count(*) FROM dust_log WHERE idx > ?", before) == 2, settings
         program.close()
 
 
