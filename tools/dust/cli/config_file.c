@@ -180,8 +180,9 @@ char *config_text(const struct config *c)
         const char *separator = "";
 
         if (line->name != NULL && line->value != NULL) {
-            /* After a space, a lone backslash would be read as the end of a line that was copied from a command. */
-            separator = strcmp(line->value, "\\") == 0 ? "=" : " ";
+            /* After a space, a lone backslash would be read as the end of a line that was copied from a command,
+             * and an empty value as none. */
+            separator = strcmp(line->value, "\\") == 0 || line->value[0] == '\0' ? "=" : " ";
         }
         sqlite3_str_appendf(text, "%s%s", line->name, separator); /* NULL prints nothing */
         if (line->value != NULL) {
