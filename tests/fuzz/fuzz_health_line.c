@@ -2,8 +2,10 @@
 #include "raft/net/health_line.h"
 #include "tests/fuzz/fuzz.h"
 
-#define UNUSED_AT 76
-#define UNUSED_BYTES 32
+/* A decoder ignores these bytes of a line. */
+static const struct {
+    size_t at, size;
+} gaps[] = {{52, 4}, {64, 8}, {76, 32}};
 
 int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
 {
@@ -15,7 +17,9 @@ int LLVMFuzzerTestOneInput(const uint8_t *data, size_t size)
     note.data_len = (uint32_t)(size - (size != 0));
     for (; health_decode(&note, count, &line); count++) {
         check(health_encode(&line, 1, again).data_len == sizeof again);
-        memset(copy + 1 + count * note.num[0] + UNUSED_AT, 0, UNUSED_BYTES);
+        for (size_t i = 0; i < sizeof gaps / sizeof gaps[0]; i++) {
+            memset(copy + 1 + count * note.num[0] + gaps[i].at, 0, gaps[i].size);
+        }
         check(memcmp(again, note.data + count * note.num[0], sizeof again) == 0);
     }
     check(count == (note.num[0] >= HEALTH_LINE_SIZE ? note.data_len / note.num[0] : 0));
