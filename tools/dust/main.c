@@ -136,7 +136,7 @@ static int prepare_process(struct request *r)
 
 static int run_command(int argc, char **argv)
 {
-    struct request r = {.timeout_ms = 30000};
+    static struct request r = {.timeout_ms = 30000}; /* detached threads read it while the process exits */
     int rv;
 
     if (argc < 2) {
