@@ -23,7 +23,7 @@ int side_unit_update(const struct installation *in, enum side_unit which);
 
 int side_units_remove(const struct installation *in);
 
-/* Has the service a target for alerts, but not the unit that sends them? So it is on a machine that was given only /etc/dust. */
+/* True if the service has a target for alerts but no unit to send them, as after copying /etc/dust to a new machine. */
 bool side_units_lack_alerts(const struct unit *service);
 
 #endif
