@@ -1,9 +1,11 @@
 /* A library for LD_PRELOAD. A thread that has called slow_lookups() now and then pauses before it looks a file up, as if it
  * had lost the processor. That widens every race between an open and a change of the database's files.
  *
- * A call that matches HELD_LOOKUPS instead waits until the test lets it go on (tests/lib/held_lookups.py). */
+ * A call that matches HELD_LOOKUPS instead waits until the test lets it go on (tests/lib/held_lookups.py). So does the
+ * end of the process, which counts as the call "exit now". */
 #undef _FILE_OFFSET_BITS
 #undef _FORTIFY_SOURCE
+#include <dlfcn.h>
 #include <errno.h>
 #include <fcntl.h>
 #include <fnmatch.h>
@@ -12,6 +14,7 @@
 #include <stddef.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <string.h>
 #include <sys/socket.h>
 #include <sys/stat.h>
 #include <sys/un.h>
@@ -20,6 +23,7 @@
 
 #define ONE_IN 6
 #define PAUSE_MAX_NS 12000000
+#define DEAD_STACK_BYTES 32768
 
 void slow_lookups(unsigned seed);
 
@@ -50,7 +54,7 @@ static void hold_if_asked(const char *call, const char *path)
         return;
     }
     snprintf(text, sizeof text, "%s %s", call, path);
-    if (fnmatch(pattern, text, 0) != 0) {
+    if (fnmatch(pattern, text, FNM_EXTMATCH) != 0) {
         return;
     }
     len += (socklen_t)snprintf(test.sun_path + 1, sizeof test.sun_path - 1, "%s", name);
@@ -66,6 +70,16 @@ static void hold_if_asked(const char *call, const char *path)
         }
     }
     close(fd);
+}
+
+/* Overwrites the stack frames that have ended, so that a thread which still uses them fails. */
+__attribute__((destructor)) static void hold_exit(void)
+{
+    char stack[DEAD_STACK_BYTES];
+
+    memset(stack, 'x', sizeof stack);
+    stpcpy(stack, "now");
+    hold_if_asked("exit", stack);
 }
 
 int open64(const char *file, int oflag, ...)
@@ -90,7 +104,10 @@ int access(const char *name, int type)
 
 int stat64(const char *restrict file, struct stat64 *restrict buf)
 {
+    /* Not fstatat(): under `dust run`, that call would pass through dust's library a second time. */
+    typeof(stat64) *next = (typeof(stat64) *)dlsym(RTLD_NEXT, "stat64");
+
     pause_sometimes();
     hold_if_asked("stat", file);
-    return fstatat64(AT_FDCWD, file, buf, 0);
+    return next(file, buf);
 }

@@ -1,6 +1,7 @@
 """The doctor names a machine on which a failover would run another program, or other settings."""
 import os
 import shutil
+import signal
 import socket
 import subprocess
 
@@ -8,6 +9,7 @@ import pytest
 
 import tool
 from cluster import PYTHON, SLOW, wait_until
+from held_lookups import HeldLookups, thread_of
 from setup_machines import SetupSite
 
 CHECKS = {"program_missing", "program_differs", "settings_differ", "variables_differ", "address_differs"}
@@ -49,8 +51,8 @@ def install(machine):
     (machine.folder / "bin/cat").symlink_to("/bin/cat")
 
 
-def start(machine, *flags):
-    return machine.spawn(tool.DUST, "run", "--config", "shop", *flags, "--", *COMMAND)
+def start(machine, *flags, env=None):
+    return machine.spawn(tool.DUST, "run", "--config", "shop", *flags, "--", *COMMAND, env=env)
 
 
 def start_service(machine, *flags):
@@ -113,6 +115,33 @@ def test_a_changed_settings_file_and_a_deleted_program_are_named(pair):
     start(b, "--may-differ", "./server", "--may-differ", "*.py")
     wait_until("only the missing one is left", lambda: await_differences(a, "settings_differ")["settings_differ"]
                .endswith(" in app.ini"))
+
+
+def take_call(lookups, process, of_main_thread):
+    """Returns the next held call of that kind of thread in this process, and lets all others go on."""
+    def taken():
+        assert process.alive(), f"it has ended with {process.p.returncode}"
+        if call := lookups.poll():
+            thread = thread_of(call)
+            if os.path.exists(f"/proc/{process.pid}/task/{thread}") and (thread == process.pid) == of_main_thread:
+                return call
+            call.close()
+    return wait_until("a call is held", taken, 60)
+
+
+def test_the_comparison_can_go_on_while_dust_exits(pair):
+    a = pair[0]
+    install(a)
+    a.set_up()
+    with HeldLookups("@(stat */app.ini|exit now)") as lookups:
+        dust = start(a, "--may-differ", "*.py", env=lookups.env)
+        comparison = take_call(lookups, dust, of_main_thread=False)
+        dust.p.terminate()
+        with take_call(lookups, dust, of_main_thread=True):
+            comparison.close()
+            take_call(lookups, dust, of_main_thread=False).close()  # of the next comparison
+    assert dust.p.wait(60 * SLOW) == -signal.SIGTERM
+    assert "Error" not in a.log()
 
 
 def test_what_a_unit_names_is_compared(namespaces, pair):
