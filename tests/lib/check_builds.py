@@ -37,6 +37,7 @@ class Build:
     def clear_logs(self) -> None:
         shutil.rmtree(self.logs, ignore_errors=True)
         (self.logs / "tmp/memory").mkdir(parents=True, exist_ok=True)
+        (self.logs / "tmp/package.json").write_text("{}")  # or Node.js would take a test for a part of dust's package
         self.reports.mkdir(exist_ok=True)
         self.reports.chmod(0o1777)  # some tests run dust as another user
 
