@@ -89,12 +89,13 @@ def test_members_that_have_written_nothing_retire_and_join(box):
     survivor, served, run = recovered(box)
     write(survivor.start(SERVE).says("leader: member"), "milk")
 
-    # A member that is retired while it still opens does not start, and exits with 1.
+    # It is retired while it serves, and then while it opens.
     survivor.process.freeze()
     served.start(SERVE).says("this process hosts the member")
     survivor.process.thaw()
     run.start("dust run --db data/app.db -- ./server")
     assert await_exit(served.says(RETIRED)) == 6
+    assert await_exit(served.start(SERVE).says(RETIRED)) == 6
     await_exit(run.says(RETIRED))
     refusal = run.type("! dust run --db data/app.db -- ./server")
     assert RETIRED in refusal and "server: runs" not in refusal

@@ -15,6 +15,7 @@
 #include "tools/dust/common/member_path.h"
 #include "tools/dust/cli/connect.h"
 #include "tools/dust/cli/directory.h"
+#include "tools/dust/doctor/findings/retired_member.h"
 #include "tools/dust/host/host.h"
 #include "tools/dust/host/host_log.h"
 #include "tools/dust/host/http.h"
@@ -55,7 +56,7 @@ static int open_served(void *request, sqlite3 **db)
     rv = open_to_serve(r, first, db);
     atomic_store(&is_open, true);
     if (rv != EXIT_OK) {
-        return rv;
+        return is_retired_member(first) ? EXIT_MEMBER_FAILED : rv;
     }
     if (sqlite3_db_readonly(*db, "main") == 1) { /* attached, it could never take over */
         return complain(EXIT_FAILED, "cannot serve %s: this user may not write to it or to its directory", r->args[0]);
