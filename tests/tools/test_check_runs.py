@@ -54,9 +54,10 @@ class Project:
 
     def start(self, *args, **variables):
         env = {name: value for name, value in os.environ.items() if not name.startswith(("DUST_", "PYTEST_"))}
-        return subprocess.Popen([sys.executable, "-B", "tests/lib/check.py", *args], cwd=self.root, text=True,
-                                env={**env, "DUST_CHECK_JOBS": "1", **variables}, stdout=subprocess.PIPE,
-                                stderr=subprocess.STDOUT, start_new_session=True)
+        # A check in the background of a shell has inherited that SIGINT is ignored.
+        argv = ["env", "--default-signal", sys.executable, "-B", "tests/lib/check.py", *args]
+        return subprocess.Popen(argv, cwd=self.root, text=True, env={**env, "DUST_CHECK_JOBS": "1", **variables},
+                                stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True)
 
     def check(self, *args):
         """The exit status, and the last lines without the names of the build and the file."""
