@@ -95,12 +95,12 @@ class Upgrade(Site):
         """The rows of a folder with plain databases. It must have the files that they name."""
         rows = [(name, x) for name in DATABASES for x, in plain(folder / name, "SELECT x FROM t ORDER BY rowid")]
         assert [plain(folder / name, "PRAGMA integrity_check") for name in DATABASES] == [[("ok",)]] * len(DATABASES)
-        self.assert_has_files(folder, rows)
+        assert self.files_lacking(folder, rows) == []
         return rows
 
-    def assert_has_files(self, folder, rows):
-        if self.has_lock:
-            assert [value for _, value in rows if (folder / value).read_text() != value] == []
+    def files_lacking(self, folder, rows):
+        names = [value for _, value in rows] if self.has_lock else []
+        return [name for name in names if not (folder / name).exists() or (folder / name).read_text() != name]
 
     def assert_nothing_is_lost(self):
         Path(self.box.path("stop")).touch()
@@ -112,8 +112,8 @@ class Upgrade(Site):
         final, *others = [self.content_of(machine.folder / "copy") for machine in self]
         assert others == [final, final] and len(set(final)) == len(final)
         assert set(map(tuple, self.acknowledged())) - set(final) == set()
-        for machine in self:
-            self.assert_has_files(machine.folder / "data", final)
+        for m in self:  # a waiting member looks for changes about once a second
+            wait_until(m.name + " has written the files out", lambda: not self.files_lacking(m.folder / "data", final))
         if self.url:
             self.assert_archive_has(final)
 
