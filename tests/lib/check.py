@@ -171,7 +171,8 @@ def check(plan: Plan, results: list[Result]) -> None:
 
 def report(results: Sequence[Result]) -> int:
     for result in [result for result in results if result.output][:30]:
-        print(f"---- {result.build} {result.test}", *result.output.splitlines()[-100:], sep="\n    ")
+        first = 0 if result.test == "lint" else -100  # a test's cause is at the end, but each finding counts
+        print(f"---- {result.build} {result.test}", *result.output.splitlines()[first:], sep="\n    ")
     failures = [f"FAILED: {r.build} {r.test}: {text}" for r in results for text in r.failures]
     skips = [f"SKIPPED: {r.build} {r.test}: {text}" for r in results for text in r.skips]
     print(*skips, *failures, *(f"UNSTABLE: {r.build} {r.test}: {r.unstable}" for r in results if r.unstable), sep="\n")
