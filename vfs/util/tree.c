@@ -44,6 +44,8 @@ static int list(const char *path, struct dirent ***entries)
     if (directory == NULL) {
         error = errno;
         fd_close(fd);
+        errno = error;
+        return -1;
     }
     while (error == 0) {
         const struct dirent *entry;
@@ -58,9 +60,7 @@ static int list(const char *path, struct dirent ***entries)
             error = ENOMEM;
         }
     }
-    if (directory != NULL) {
-        closedir(directory);
-    }
+    closedir(directory);
     while (error != 0 && n > 0) {
         free((*entries)[--n]);
     }

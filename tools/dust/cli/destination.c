@@ -157,14 +157,12 @@ int destinations_secure(struct request *r)
     if (geteuid() != 0) {
         return EXIT_OK;
     }
-    if (copy != NULL && (rv = directory_check_links(*copy)) == EXIT_OK) {
-        hold(copy, r->n == 2 ? r->args[copy == r->args] : NULL);
-    }
-    if (r->command->id == COMMAND_RENAME) {
-        rv = directory_check_links(r->args[1]);
-    }
     if (command_is_among(r->command, "serve start join")) {
         rv = destination_check_new_member(r->args[0]);
+    } else if (r->command->id == COMMAND_RENAME) {
+        rv = directory_check_links(r->args[1]);
+    } else if (copy != NULL && (rv = directory_check_links(*copy)) == EXIT_OK) {
+        hold(copy, r->n == 2 ? r->args[copy == r->args] : NULL);
     }
     for (unsigned i = 0; rv == EXIT_OK && command_is_among(r->command, "serve run archive") && i < r->n_urls; i++) {
         char path[PATH_MAX];
