@@ -192,7 +192,7 @@ static void grant(unsigned i, enum run_state former)
 
 static unsigned successor(void)
 {
-    unsigned i = (world.holder + 1) % world.n;
+    unsigned i = (world.holder + 1) % world.n; // NOLINT(clang-analyzer-core.DivideZero): a world has machines
 
     while (!is_up(i)) {
         i = (i + 1) % world.n;
@@ -430,7 +430,8 @@ static void test_each_message_arrives_once_and_in_order(void **state)
     static const char *(*const incidents[])(void) = {program_crashes, archive_fails, every_run_dies, operator_works,
         problem_returns_during_another, problem_flaps_and_watchers_restart, one_machine_fails, one_machine_fails,
         majority_is_lost, sender_fails_after_alert, sender_fails_in_its_turn};
-    unsigned n_seeds = getenv("DUST_SEEDS") != NULL ? (unsigned)strtoul(getenv("DUST_SEEDS"), NULL, 10) : 12;
+    const char *given = getenv("DUST_SEEDS");
+    unsigned n_seeds = given != NULL ? (unsigned)strtoul(given, NULL, 10) : 12;
 
     (void)state;
     for (unsigned seed = 1; seed <= n_seeds; seed++) {
