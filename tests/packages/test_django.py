@@ -158,7 +158,8 @@ def test_plain_off_linux(new_site, tmp_path):
     assert site.manage("dbshell", stdin=script, **mac).split() == ["0", "30000"]
     assert site.manage("shell", "-c", START, **mac).split()[-2:] == ["False", "True"]
     site.manage("test", **mac)
-    assert [path.name for path in site.folder.glob("*.sqlite3*")] == ["db.sqlite3"]
+    left = {path.name for path in site.folder.glob("*.sqlite3*")}
+    assert left == {"db.sqlite3", "db.sqlite3-django.migrate.default.lock"}
 
 
 def test_plain_off_linux_changes_nothing_on_linux(new_site):

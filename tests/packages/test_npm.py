@@ -29,9 +29,10 @@ def test_command(project, box):
 
 def test_the_command_keeps_its_process_id_and_needs_no_path(project):
     dust = project / "node_modules" / ".bin" / "dust"
-    script = """echo $$; PATH=/nowhere exec "$0" run -- /bin/sh -c 'echo $$; echo "$1 $bin"' - "a  b" """
-    before, after, argument = run("sh", "-c", script, dust, env={"bin": "c"}).splitlines()
-    assert (after, argument) == (before, "a  b c")
+    script = """PATH=/nowhere exec "$0" run -- /bin/sh -c '/bin/readlink /proc/$2/exe; echo "$1 $bin"' - "a  b" $$"""
+    executable, argument = run("sh", "-c", script, dust, env={"bin": "c"}).splitlines()
+    assert executable.startswith(f"{project}/node_modules/sqlite-dust/") and executable.endswith("/dust")
+    assert argument == "a  b c"
 
 
 def test_the_command_passes_on_variables_of_any_name(project):
@@ -116,7 +117,7 @@ def test_types(project, tmp_path):
         load(path);
 
         const id: number = await dust.transaction(new Database(':memory:'), (db) => db.prepare('').run().changes);
-        const text: string = await dust.transaction(new DatabaseSync(':memory:'), async () => '', { timeout: 1 });
+        const empty: string = await dust.transaction(new DatabaseSync(':memory:'), async () => '', { timeout: 1 });
         for await (const _ of dust.watch(new Database(':memory:'), { signal: AbortSignal.abort() })) break;
         const after = (error: unknown) => error instanceof dust.UnknownOutcomeError && error.after > 0;
         """)
