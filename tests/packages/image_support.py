@@ -23,7 +23,6 @@ def instructions(file):
 def copy_checkout(static, folder):
     """What dust's image needs of the repository, after `./tools/package static`."""
     shutil.copytree(DEPLOY, folder / DEPLOY.relative_to(ROOT), ignore=shutil.ignore_patterns("secrets"))
-    (folder / "tools/dev").mkdir()
     shutil.copy(ROOT / "tools/dev/lib.sh", folder / "tools/dev")
     shutil.copy(ROOT / "VERSION", folder)
     shutil.copy(ROOT / ".dockerignore", folder)
