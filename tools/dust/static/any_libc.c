@@ -18,9 +18,16 @@
 void *real_dlsym(void *library, const char *name) __asm__("__real_dlsym");
 char *real_realpath(const char *path, char *out) __asm__("__real_realpath");
 
+typedef void fork_handler(void);
+__attribute__((weak)) int real_atfork(fork_handler *prepare, fork_handler *parent, fork_handler *child) __asm__(
+    "__real_pthread_atfork");
+__attribute__((weak)) int glibc_atfork(
+    fork_handler *prepare, fork_handler *parent, fork_handler *child, void *library) __asm__("__register_atfork");
+
 void *any_dlsym(void *library, const char *name) __asm__("__wrap_dlsym");
 char *any_realpath(const char *path, char *out) __asm__("__wrap_realpath");
 char *any_strerror_r(int error, char *text, size_t size) __asm__("__wrap_strerror_r");
+int any_atfork(fork_handler *prepare, fork_handler *parent, fork_handler *child) __asm__("__wrap_pthread_atfork");
 
 static long (*_Atomic next_syscall)(long number, ...);
 static int (*_Atomic next_close)(int fd);
@@ -123,6 +130,12 @@ char *any_strerror_r(int error, char *text, size_t size)
 {
     snprintf(text, size, "%s", strerror(error));
     return text;
+}
+
+/* Stands in for pthread_atfork(), which glibc has only in its static part, except on its oldest architectures. */
+int any_atfork(fork_handler *prepare, fork_handler *parent, fork_handler *child)
+{
+    return glibc_atfork != NULL ? glibc_atfork(prepare, parent, child, NULL) : real_atfork(prepare, parent, child);
 }
 
 /* The headers of glibc 2.38 and later rename these functions. */
