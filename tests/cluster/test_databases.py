@@ -150,8 +150,8 @@ def test_what_a_plain_program_writes_before_the_first_checkpoint_stays(box):
     wait_until("the program writes", writes)
     program.execute("COMMIT")
     program.close()
-    wait_until("the member has dealt with the file", lambda: b.states()["x.db"] in ("awake", "blocked", "failed"))
-    assert (b.states()["x.db"], plain(b.file("x.db"), "SELECT x FROM t")) == ("blocked", [("mine",)])
+    wait_until("the member leaves the file alone", lambda: b.states()["x.db"] == "blocked")  # it may be awake before
+    assert plain(b.file("x.db"), "SELECT x FROM t") == [("mine",)]
     os.rename(b.file("x.db"), b.file("mine"))
     assert values(b, "x.db") == ["cluster"]
 

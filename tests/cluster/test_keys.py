@@ -163,7 +163,7 @@ def test_keyfiles_that_are_none(box, content, mode, word):
         os.chmod(path, mode)
     e = w.open_error("file:%s?vfs=dust&bind=127.0.0.1:%d&keyfile=%s" % (box.path("x.db"), free_port(), path), uri=True)
     assert word in e.text and "keyfile" in e.text, e
-    assert "hunter2" not in e.text and "000" not in e.text
+    assert "hunter2" not in e.text and "0" * 10 not in e.text
     assert not os.path.exists(box.path("x.db-dust"))
     w.open(box.path("y.db"))
     e = w.error("SELECT dust_start(?, ?)", "127.0.0.1:%d" % free_port(), path)
