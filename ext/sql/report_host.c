@@ -76,7 +76,7 @@ static void add_records(struct rows *r, const struct member_report *report, bool
             return;
         }
         cell_int(&c[0], report->line.id);
-        for (unsigned i = 0; i < START_FIELDS; i++) {
+        for (unsigned i = 0; 1 + i < r->columns; i++) {
             cell_text(r, &c[1 + i], i == START_STATUS && record.field[i][0] == '\0' ? "{}" : record.field[i]);
         }
     }
@@ -107,7 +107,9 @@ int starts_fill_table(struct hosted *h, const struct cell *args, struct rows *r,
     for (unsigned i = 0; i < count; i++) {
         add_records(r, &reports[i], true);
     }
-    for (unsigned i = 0; i < count; i++) {
+
+    /* A caller that does not ask for the status would take the auxiliary rows for services. */
+    for (unsigned i = 0; i < count && r->columns == STARTS_COLUMNS; i++) {
         add_records(r, &reports[i], false);
     }
     free(reports);

@@ -391,6 +391,10 @@ static const struct table {
     {"dust_starts", {STARTS_CALL, 0, STARTS_COLUMNS, starts_fill_table, false}, STARTS_SCHEMA},
 };
 
+/* The previous release has only this form of dust_starts. Its processes can share a member with ours during an upgrade. */
+static const struct callable starts_without_status = {
+    "dust_starts of 0.6.0", 0, STARTS_COLUMNS - 1, starts_fill_table, false};
+
 static const struct table *table_named(const char *name)
 {
     for (size_t i = 0; i < sizeof tables / sizeof tables[0]; i++) {
@@ -410,7 +414,28 @@ const struct callable *table_find(const char *name)
             return &tables[i].fill;
         }
     }
+    if (strcmp(name, starts_without_status.name) == 0) {
+        return &starts_without_status;
+    }
     return strcmp(name, short_members.name) == 0 ? &short_members : NULL;
+}
+
+static int fetch_starts_without_status(struct conn *c, struct hosted *h, struct rows *out, struct err *e)
+{
+    struct rows no_args = {.n = 0}, starts = {.n = 0};
+    int rv = call_member(h, lookup_file(c), CALL_TABLE, &starts_without_status, &no_args, &starts, e);
+
+    for (unsigned i = 0; rv == DUST_OK && i < starts.n; i++) {
+        struct cell *from = &starts.cells[(size_t)i * starts.columns], *to = row_new(out);
+
+        if (!out->nomem) {
+            memcpy(to, from, starts.columns * sizeof *to);
+            memset(from, 0, starts.columns * sizeof *from); /* its texts belong to `out` now */
+            cell_text(out, &to[starts.columns], "{}");
+        }
+    }
+    rows_free(&starts);
+    return rv;
 }
 
 /* out->columns is set here. h NULL: only the connection has something to say. */
@@ -421,6 +446,9 @@ static int fetch(struct conn *c, struct hosted *h, const struct table *t, struct
 
     out->columns = t->fill.columns;
     rv = h != NULL ? call_member(h, lookup_file(c), CALL_TABLE, &t->fill, &no_args, out, e) : DUST_OK;
+    if (rv == DUST_VERSION && t->fill.run == starts_fill_table) {
+        rv = fetch_starts_without_status(c, h, out, e);
+    }
     if (rv == DUST_OK && t->fill.run == fill_status) {
         add_connection(c, out);
     }

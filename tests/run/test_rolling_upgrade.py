@@ -169,3 +169,20 @@ def test_the_doctors_of_both_releases_warn_of_nothing_new(box):
             for m in site:
                 wait_until(m.name + " has no warning", lambda: warnings(m) == set(), every=0.5)
         assert "ignored" not in "".join(m.log() for m in site)
+
+
+@pytest.mark.parametrize("is_service_old", [True, False], ids=["old-service", "old-command"])
+def test_a_command_works_beside_the_service_of_the_other_release(box, is_service_old):
+    old = old_release.built("0.8.0", "dust")
+    service, command = (old, DUST) if is_service_old else (DUST, old)
+    with Upgrade(box, DATA, has_archive=False) as site:
+        for machine in site:
+            site.start(machine, service)
+        site.await_voters()
+        holder = site.await_writes()
+        query = "SELECT kind, name FROM dust_starts WHERE member = dust_id() AND kind = 'lock'"
+        assert json.loads(holder.output_of(command, "sql", "--json", query, "data")) == [
+            {"kind": "lock", "name": "app"}]
+        assert "is paused" in holder.output_of(command, "pause", "data")
+        holder.output_of(command, "resume", "data")
+        site.await_writes()
