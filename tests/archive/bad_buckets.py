@@ -129,7 +129,9 @@ class Life:
         """Returns the last index of the log."""
         query = "SELECT coalesce(max(idx), 0) FROM dust_log WHERE id IS NOT NULL"
         print(f"{before}; {SHELL} {database} \"{text}\" '{query}' || echo failed", file=self.process.stdin, flush=True)
-        return int(self.process.stdout.readline())
+        answer = self.process.stdout.readline()
+        assert answer.strip().isdigit(), (self.place.parent / "log").read_text()
+        return int(answer)
 
     def note(self, index):
         self.last = Point(self.generation, index, None if self.is_copy else now(), self.state)
