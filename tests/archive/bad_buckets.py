@@ -19,6 +19,7 @@ import collections
 import concurrent.futures
 import dataclasses
 import functools
+import json
 import os
 import random
 import re
@@ -127,11 +128,14 @@ class Life:
 
     def sql(self, database, text, before=":"):
         """Returns the last index of the log."""
-        query = "SELECT coalesce(max(idx), 0) FROM dust_log WHERE id IS NOT NULL"
-        print(f"{before}; {SHELL} {database} \"{text}\" '{query}' || echo failed", file=self.process.stdin, flush=True)
-        answer = self.process.stdout.readline()
-        assert answer.strip().isdigit(), (self.place.parent / "log").read_text()
-        return int(answer)
+        print(f'{before}; {SHELL} {database} "{text}" >/dev/null; echo $?', file=self.process.stdin, flush=True)
+        assert self.process.stdout.readline() == "0\n", (self.place.parent / "log").read_text()
+
+        # Beside a sanitizer, the shell gets a view of the database, and so lacks dust's tables.
+        query = "SELECT coalesce(max(idx), 0) AS n FROM dust_log WHERE id IS NOT NULL"
+        done = self.story.dust.call("sql", "--json", query, self.place / database)
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout)[0]["n"]
 
     def note(self, index):
         self.last = Point(self.generation, index, None if self.is_copy else now(), self.state)
