@@ -69,7 +69,7 @@ def test_tables_that_are_renamed_dropped_or_virtual(box):
 def test_the_counts_are_those_of_diff(box, page_size):
     a = Archived(box, f"PRAGMA page_size = {page_size}; VACUUM; CREATE TABLE t(id TEXT PRIMARY KEY, x); "
                       "CREATE TABLE u(x)")
-    rng, indexes, start = random.Random(page_size), set(), a.member.index()
+    rng, heads, start = random.Random(page_size), {a.member.head()}, a.member.index()
     for _ in range(16):
         key = rng.randrange(6)
         sql = rng.choice([
@@ -80,9 +80,13 @@ def test_the_counts_are_those_of_diff(box, page_size):
             a.vacuum()
         else:
             a.member.script(sql)
-        indexes.add(a.member.index())
+        heads.add(a.member.head())
         a.archive()
-    expected = [found for index in sorted(indexes - {start}) if (found := counts_of_diff(a.url, index, "t"))]
+
+    # dust_index() also counts the entries that a member adds when it shortens its log.
+    indexes = [row["index"] for row in history(a.url) if row["index"] > start]
+    assert len(indexes) == len(heads) - 1
+    expected = [found for index in indexes if (found := counts_of_diff(a.url, index, "t"))]
     assert len(expected) > 3 and counts(a.url, "t") == expected
 
 
