@@ -131,7 +131,7 @@ def end_build(build: Build, results: list[Result]) -> None:
     for first in late if len(late) <= RERUNS_MAX and not reports else []:
         if [result.passed for result in run_alone(Selection("again", build.name, []), first.test)] == [1]:
             first.passed, first.failures, first.unstable = 1, [], first.failures[0]
-    if "DUST_KEEP" not in os.environ and not any(result.failures for result in results):  # or until the next check
+    if "DUST_KEEP" not in os.environ and not any(result.failures for result in results):  # else the next check does it
         shutil.rmtree(build.logs / "tmp", ignore_errors=True)
 
 

@@ -54,7 +54,7 @@ class Project:
 
     def start(self, *args, **variables):
         env = {name: value for name, value in os.environ.items() if not name.startswith(("DUST_", "PYTEST_"))}
-        # A check in the background of a shell has inherited that SIGINT is ignored.
+        # A shell starts its background jobs with SIGINT ignored, and their children inherit that.
         argv = ["env", "--default-signal", sys.executable, "-B", "tests/lib/check.py", *args]
         return subprocess.Popen(argv, cwd=self.root, text=True, env={**env, "DUST_CHECK_JOBS": "1", **variables},
                                 stdout=subprocess.PIPE, stderr=subprocess.STDOUT, start_new_session=True)

@@ -52,7 +52,7 @@ static int decode(struct archive *a, const struct name *name, struct header *h, 
 static int fetch(struct archive *a, const struct name *name, struct header *h, struct buffer *body, struct err *e)
 {
     size_t limit = body != NULL ? OBJECT_SIZE_MAX + 1 : OBJECT_HEADER_SIZE;
-    // NOLINTNEXTLINE(clang-analyzer-core.NullDereference): it assumes that the address of a field can be NULL
+    // NOLINTNEXTLINE(clang-analyzer-core.NullDereference): the analyzer takes &a->unused for NULL
     int rv = target_get(a->target, name->text, limit, &a->stored, e);
 
     if (rv != DUST_OK) {
